@@ -94,7 +94,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} is using {{ $value | printf `%.0f` }}% of its file descriptors"
-          description: "Each partition and each connection uses one file descriptor. Raise the limit (LimitNOFILE in the systemd unit) and restart the node, or delete unused topics."
+          description: "Each busy partition and each connection uses one file descriptor. Raise the limit (LimitNOFILE in the systemd unit) and restart the node, or delete unused topics."
           runbook: docs/guide/alerts.md#tidegatefiledescriptorslow
       - alert: TidegateCrashLooping
         expr: changes(process_start_time_seconds{job="tidegate"}[30m]) > 2

@@ -154,7 +154,7 @@ impl Node {
         tracing::info!(%address, data_dir = %config.data_dir.display(), "listening; the node is starting");
         tracing::info!(
             connections = config.limits.connections,
-            partitions = config.limits.partitions,
+            partition_files = config.limits.partition_files,
             "these maximums follow from the limit of open files (ulimit -Hn)"
         );
         let parts = Parts { config: config.clone(), clock: steady, address, kafka };
@@ -401,7 +401,7 @@ async fn open_directory(config: &Config) -> Result<Store, StartError> {
         }
         Ok::<_, tidegate_storage::Error>(store)
     };
-    Ok(off_runtime(open).await?.keeping_free(config.min_free_bytes))
+    Ok(off_runtime(open).await?.keeping_free(config.min_free_bytes).keeping_open(&config.limits))
 }
 
 /// The addresses by which clients know the node.

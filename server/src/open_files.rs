@@ -1,13 +1,13 @@
 //! Raises the limit of open files, and divides it among its uses.
 //!
-//! A partition keeps its active segment open, a connection its socket, and a response the segments that it sends. Each
-//! use gets its own part of the limit. Without this division, one use could leave no file descriptor for a new segment
-//! or a health check.
+//! A partition that is being written keeps its active segment open, a connection its socket, and a response the
+//! segments that it sends. Each use gets its own part of the limit. Without this division, one use could leave no file
+//! descriptor for a new segment or a health check.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tidegate_types::Limits;
 
-/// The file descriptors reserved for the node itself: the metadata store (64), the cache of sealed segments (256),
+/// The file descriptors reserved for the node itself: the metadata store (64), the segments being read (256),
 /// connections to other nodes, and checkpoints.
 const OWN: usize = 384;
 /// The limit of open files that some systems (macOS) enforce although they report no limit.
@@ -40,13 +40,16 @@ pub(crate) fn divide(limits: &Limits, open_files: Option<u64>) -> Limits {
     let mut shared = limits.clone();
     if let Some(open_files) = open_files {
         let open_files = usize::try_from(open_files).unwrap_or(usize::MAX);
-        let free = open_files - OWN.min(open_files / 4);
+        let own = OWN.min(open_files / 4);
+        shared.cached_files = limits.cached_files * own / OWN;
+
+        let free = open_files - own;
         shared.response_files = limits.response_files.min(free / 16);
         shared.push_connections = limits.push_connections.min(free / 16);
 
         let free = free - shared.response_files - shared.push_connections;
         shared.connections = limits.connections.min((free / 2).max(free.saturating_sub(limits.partitions))).max(1);
-        shared.partitions = limits.partitions.min(free - free.min(shared.connections)).max(1);
+        shared.partition_files = limits.partition_files.min(free - free.min(shared.connections)).max(1);
     }
     shared
 }
@@ -59,22 +62,23 @@ mod tests {
     #[test]
     fn files_are_divided() {
         let few_partitions = divide(&Limits { partitions: 744, ..Limits::default() }, Some(20_000));
-        assert_eq!((few_partitions.connections, few_partitions.partitions), (16_420, 744));
+        assert_eq!((few_partitions.connections, few_partitions.partition_files), (16_420, 744));
         let of = |open_files: u64, connections: usize| {
             let shared = divide(&Limits { connections, ..Limits::default() }, Some(open_files));
-            (shared.connections, shared.partitions)
+            (shared.connections, shared.partition_files)
         };
         assert_eq!(of(1_024, 20_000), (336, 336));
+        assert_eq!([400, 1_536].map(|files| divide(&Limits::default(), Some(files)).cached_files), [66, 256]);
         assert_eq!(of(1_024, 100), (100, 572));
         assert_eq!(of(20_000, 20_000), (8_582, 8_582));
-        assert_eq!(of(524_288, 20_000), (20_000, 487_520));
+        assert_eq!(of(524_288, 20_000), (20_000, 200_000));
         for open_files in 4..3_000 {
-            let Limits { connections, partitions, response_files, push_connections, .. } =
+            let Limits { connections, partition_files, response_files, push_connections, .. } =
                 divide(&Limits::default(), Some(open_files));
             assert!(
                 connections > 0
-                    && partitions > 0
-                    && (connections + partitions + response_files + push_connections) as u64 <= open_files,
+                    && partition_files > 0
+                    && (connections + partition_files + response_files + push_connections) as u64 <= open_files,
                 "{open_files}"
             );
         }

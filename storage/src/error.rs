@@ -35,6 +35,9 @@ pub enum Error {
         /// The write or sync error that made the log reject writes.
         reason: String,
     },
+    /// A read has outlived its log.
+    #[error("the log is closed")]
+    Closed,
     /// The leader's batches do not continue the follower's log. Nothing was written; the log must be truncated first.
     #[error(
         "cannot replicate, because the leader's batches do not continue from the end of this replica's log: {reason}"
@@ -80,6 +83,7 @@ impl Error {
             | Self::Compaction { .. }
             | Self::Kv(_) => ErrorCode::StorageFailed,
             Self::Corrupt { .. } => ErrorCode::CorruptLog,
+            Self::Closed => ErrorCode::LeaderUnavailable,
         }
     }
 

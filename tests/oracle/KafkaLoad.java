@@ -2,6 +2,7 @@ import static java.util.stream.Collectors.toMap;
 
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.Random;
@@ -20,7 +21,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /**
  * The load of tests/benches/scripts/kafka.py. One JVM runs all rounds, so that the client is as warm as the broker.
  *
- * Arguments: broker, topic, partitions, replicas, bytes of a record, records of a batch.
+ * Arguments: broker, topic, partitions, replicas, bytes of a record, records of a batch, and any topic configs as NAME=VALUE.
  * Each line of the input is the length of a round in seconds. The answer is a line with the acknowledged records and the seconds taken.
  */
 public class KafkaLoad {
@@ -35,7 +36,9 @@ public class KafkaLoad {
             short replicas = Short.parseShort(arguments[3]);
             for (int tries = 0; tries < 600 && admin.describeCluster().nodes().get().size() < replicas; tries++) Thread.sleep(100);
             int partitions = Integer.parseInt(arguments[2]);
-            admin.createTopics(List.of(new NewTopic(topic, partitions, replicas))).all().get();
+            Map<String, String> configs =
+                Arrays.stream(arguments).skip(6).collect(toMap(it -> it.split("=")[0], it -> it.split("=")[1]));
+            admin.createTopics(List.of(new NewTopic(topic, partitions, replicas).configs(configs))).all().get();
             awaitLeaders(admin, topic, partitions);
         }
 

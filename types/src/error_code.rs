@@ -331,9 +331,12 @@ error_codes! {
     /// The disk is full.
     StorageFull = "storage-full", "Storage full", retryable: true, side_effects: None,
         advice: "Free space on the disk, then retry the request.";
-    /// The node has no file descriptors left for another partition. It reserves some for connections.
+    /// The new partitions would exceed a node's limit on the number of partitions.
+    TooManyPartitions = "too-many-partitions", "Too many partitions", retryable: false, side_effects: None,
+        advice: "Use fewer partitions, delete unused topics, add nodes, or raise `limit.partitions` and restart the node.";
+    /// The node has no file descriptor left for a file that it needs.
     TooManyOpenFiles = "too-many-open-files", "Too many open files", retryable: false, side_effects: None,
-        advice: "Raise the node's limit on open files (`ulimit -n`) and restart it, or use fewer partitions.";
+        advice: "Raise the node's limit on open files (`ulimit -n`) and restart it.";
     /// Some partitions of the request were written, others were not; `results` has the outcome for each record.
     PartialWrite = "partial-write", "Partial write", retryable: true, side_effects: Possible,
         advice: "With an `Idempotency-Key`, send the same request again: only the missing records are written. Without a key, send the records that are `not_written` in `results`, and check whether the `unknown` ones were written.";

@@ -71,8 +71,12 @@ pub struct Limits {
     pub produce_timeout_ms: u64,
     /// Maximum number of open client connections.
     pub connections: usize,
-    /// Maximum number of partitions on the node. Each keeps a file open.
+    /// Maximum number of partitions on the node.
     pub partitions: usize,
+    /// Maximum number of partitions that keep their active segment open between writes.
+    pub partition_files: usize,
+    /// Maximum number of other segment files that stay open after they were read.
+    pub cached_files: usize,
     /// Maximum number of older (sealed) segment files that fetch responses may keep open while they are sent.
     pub response_files: usize,
     /// Maximum number of outgoing connections that queues use to push records to HTTP endpoints.
@@ -100,7 +104,9 @@ impl Default for Limits {
             max_bytes: 64 << 20,
             produce_timeout_ms: 120_000,
             connections: 20_000,
-            partitions: 1_000_000,
+            partitions: 100_000,
+            partition_files: 200_000,
+            cached_files: 256,
             response_files: 8_192,
             push_connections: 8_192,
             replication_bytes: 96 << 20,

@@ -143,6 +143,7 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_partitions", &[Label { name: "state", values: &["online", "read-only", "offline"] }], Unit::Count, "Partitions of this node, by state."),
     gauge("tidegate_disk_free_bytes", &[DIRECTORY], Unit::Bytes, "Free bytes on the disk of the data directory."),
     gauge("tidegate_disk_total_bytes", &[DIRECTORY], Unit::Bytes, "Size of the disk of the data directory."),
+    gauge("tidegate_partition_files_open", &[], Unit::Count, "Partitions that keep their active segment open. At the limit (`partition_files` in /v1/limits), each write to another partition opens and syncs its file."),
     gauge("tidegate_journal_accepting", &[], Unit::Count, "1 if the journal (the write-ahead log through which small appends share syncs) accepts appends; 0 if it is off, full or closed."),
     gauge("tidegate_journal_used_bytes", &[], Unit::Bytes, "Bytes of the journal that would be replayed after a crash."),
     gauge("tidegate_disk_full", &[], Unit::Count, "1 if records are refused because the disk is full, otherwise 0."),

@@ -73,7 +73,7 @@ fn translate(error: &Error) -> Kafka {
         Own::ReassignmentInProgress => Kafka::ReassignmentInProgress,
         Own::ValidationFailed | Own::ClusterChangeRefused => Kafka::InvalidRequest,
         Own::UnknownConfig => Kafka::InvalidConfig,
-        Own::TooManyOpenFiles if matches!(error, Error::TooManyPartitions { .. }) => Kafka::PolicyViolation,
+        Own::TooManyPartitions => Kafka::PolicyViolation,
 
         Own::BodyTooLarge | Own::RecordTooLarge => Kafka::MessageTooLarge,
         Own::RecordRejected => Kafka::InvalidRecord,

@@ -25,7 +25,8 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         | E::OutOfOrder | E::SequenceGap | E::ProducerFenced | E::OffsetMismatch | E::FencedMemberEpoch
         | E::GroupNotEmpty | E::ReassignmentInProgress | E::ClusterChangeRefused | E::OffsetChanged
         | E::TransactionAborted | E::TransactionCommitted | E::TransactionConflict | E::InstanceIdInUse
-        | E::PartitionNotAssigned | E::InconsistentAssignor | E::SnapshotInterrupted => StatusCode::CONFLICT,
+        | E::PartitionNotAssigned | E::InconsistentAssignor | E::SnapshotInterrupted | E::TooManyPartitions
+        => StatusCode::CONFLICT,
         E::BodyTooLarge | E::RecordTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         E::UriTooLong => StatusCode::URI_TOO_LONG,
         E::HeadersTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,

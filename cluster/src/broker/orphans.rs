@@ -50,7 +50,7 @@ impl Broker {
                 let ask = || AbortOnDropHandle::new(spawn(self.clone().abort_unknown(coordinator, open)));
                 questions.entry(coordinator).or_insert_with(ask);
             }
-            sleep(SCAN_INTERVAL).await;
+            sleep(self.partitions().scan_pause(SCAN_INTERVAL)).await;
         }
     }
 

@@ -36,7 +36,8 @@ struct Inner {
     /// Allows a permit to be released without locking the queue while nothing is waiting. Only a top-level limit has
     /// waiters.
     has_waiters: AtomicBool,
-    queue: Mutex<Queue>,
+    /// Allocated at its first use, because each partition has several limits for which nothing ever waits.
+    queue: Mutex<Option<Box<Queue>>>,
 }
 
 /// The tasks waiting for capacity, grouped by owner (such as a user). Owners are served round-robin, and each owner's
@@ -128,7 +129,8 @@ impl Limit {
     /// in one class delays the others only briefly.
     #[must_use]
     pub fn class_limit(&self, class: usize) -> Self {
-        let classes = &mut self.0.queue.lock().classes;
+        let mut queue = self.0.queue.lock();
+        let classes = &mut queue.get_or_insert_default().classes;
         if let Some(known) = classes.get(&class).and_then(Weak::upgrade) {
             return Self(known);
         }
@@ -197,11 +199,12 @@ impl Limit {
     pub fn status(&self, now: Instant) -> LimitStatus {
         let whole = self.whole();
         let queue = whole.0.queue.lock();
-        let oldest = queue.owners.iter().map(|owner| owner.since).min();
+        let owners = || queue.iter().flat_map(|queue| &queue.owners);
+        let oldest = owners().map(|owner| owner.since).min();
         LimitStatus {
             used: whole.used(),
             size: whole.size(),
-            waiters: queue.owners.iter().map(|owner| owner.waiters.len()).sum(),
+            waiters: owners().map(|owner| owner.waiters.len()).sum(),
             longest_wait: oldest.map(|since| now.saturating_duration_since(since)).unwrap_or_default(),
         }
     }
@@ -284,13 +287,14 @@ impl Limit {
 
     /// Modifies the queue of a top-level limit, and then serves the waiters that fit.
     fn change_queue<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
-        let mut queue = self.0.queue.lock();
-        let result = change(&mut queue);
+        let mut locked = self.0.queue.lock();
+        let queue = locked.get_or_insert_default();
+        let result = change(queue);
         // The flag is set before the use is read, so a concurrent release is seen here, or sees the flag.
         self.0.has_waiters.store(true, Ordering::SeqCst);
         let granted = Vec::from_iter(std::iter::from_fn(|| queue.serve_next()));
         self.0.has_waiters.store(!queue.owners.is_empty(), Ordering::SeqCst);
-        drop(queue);
+        drop(locked);
 
         // A waiter that has just given up releases its permit here, which needs the lock.
         granted.into_iter().for_each(|(grant, permit)| _ = grant.send(permit));

@@ -1,12 +1,13 @@
-//! The node-wide services and settings that all partitions share.
+//! What a partition's handle and its log task share: the node-wide services and settings, and the topic's config.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{RwLock, RwLockReadGuard};
 use tidegate_model::metadata::image::VersionedImage;
 use tidegate_storage::DiskPool;
-use tidegate_types::Clock;
-use tokio::sync::watch;
+use tidegate_types::{Clock, TopicConfig};
+use tokio::sync::{Notify, watch};
 
 use super::counts::Counts;
 use super::replication::in_sync::Proposals;
@@ -40,4 +41,27 @@ pub(crate) struct PartitionContext {
     /// A counter that rises when a replica on this node becomes leader or follower. It wakes the tasks that wait for
     /// such a role change.
     pub(crate) role_changes: watch::Sender<u64>,
+}
+
+/// The topic's config for one partition. It takes less than half the memory of a watch channel.
+#[derive(Debug)]
+pub(super) struct SharedConfig {
+    config: RwLock<TopicConfig>,
+    /// Wakes the log task.
+    pub(super) changed: Notify,
+}
+
+impl SharedConfig {
+    pub(super) fn new(config: TopicConfig) -> Self {
+        Self { config: RwLock::new(config), changed: Notify::new() }
+    }
+
+    pub(super) fn borrow(&self) -> RwLockReadGuard<'_, TopicConfig> {
+        self.config.read()
+    }
+
+    pub(super) fn set(&self, config: TopicConfig) {
+        *self.config.write() = config;
+        self.changed.notify_one();
+    }
 }

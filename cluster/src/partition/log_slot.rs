@@ -42,7 +42,10 @@ impl LogSlot {
     ) -> Self {
         let (sender, returned) = oneshot::channel();
         // If the task has ended with its runtime, the log is closed here.
-        let send = move |log, done, synced| drop(sender.send(FinishedJob { log, done, synced }));
+        let send = move |log, (done, closed): (_, Result<(), _>), synced| {
+            drop(sender.send(FinishedJob { log, done, synced: closed.and(synced) }));
+        };
+        let job = move |log: &mut PartitionLog| (job(log), log.keep_within_file_limit());
         match sync {
             Some(mode) => disk.write_and_sync(log, mode, job, send),
             None => disk.submit(move || {

@@ -25,11 +25,11 @@ use tidegate_model::metadata::election::LogEnd;
 use tidegate_model::metadata::image::NodeState;
 use tidegate_storage::{LogConfig, LogReader, PartitionLog};
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{Moment, NodeId, Offset, TopicConfig, TopicId, TopicPartition};
+use tidegate_types::{Moment, NodeId, Offset, TopicId, TopicPartition};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::context::PartitionContext;
+use super::context::{PartitionContext, SharedConfig};
 use super::directory_tasks::DirectoryTasks;
 use super::disk_faults::DiskFaults;
 use super::leader::{Leader, LeaderContext};
@@ -45,8 +45,8 @@ use crate::idempotence::{FirstSequences, MemoryUsage};
 pub(super) struct LogTask {
     id: TopicPartition,
     topic: TopicId,
-    context: PartitionContext,
-    config: watch::Receiver<TopicConfig>,
+    context: Arc<PartitionContext>,
+    config: Arc<SharedConfig>,
     log: LogSlot,
     reader: LogReader,
     /// Notified when a background sync finishes.
@@ -70,8 +70,8 @@ impl LogTask {
         id: TopicPartition,
         assignment: &Assignment,
         log: PartitionLog,
-        config: watch::Receiver<TopicConfig>,
-        context: PartitionContext,
+        config: Arc<SharedConfig>,
+        context: Arc<PartitionContext>,
         reporter: Reporter,
         tasks: DirectoryTasks,
     ) -> Self {
@@ -109,8 +109,9 @@ impl LogTask {
         self.leader.first_sequences.clone()
     }
 
-    /// Runs until the partition is closed or its last handle is dropped.
-    pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<Message>) {
+    /// Runs until the partition is closed or its last handle is dropped. The task is boxed, because the future would
+    /// otherwise have room for two copies of it.
+    pub(super) async fn run(mut self: Box<Self>, mut inbox: mpsc::Receiver<Message>) {
         loop {
             self.start_next_job();
             let is_busy = matches!(self.log, LogSlot::Busy(_));
@@ -135,7 +136,7 @@ impl LogTask {
                     let done = self.log.take_synced();
                     self.finish_job(done);
                 }
-                Ok(()) = self.config.changed() => self.apply_config(),
+                () = self.config.changed.notified() => self.apply_config(),
                 message = inbox.recv(), if self.closing.is_empty() => self.receive(message, &mut inbox),
                 () = sleep_until(wake_at) => if is_busy { self.faults.stalled() },
             }
@@ -180,13 +181,13 @@ impl LogTask {
         let mut next = Some(first.unwrap_or_else(|| Message::Close(oneshot::channel().0)));
         while let Some(message) = next {
             match message {
-                Message::Append(append) => self.leader.push(append),
-                Message::Job(job) => self.jobs.push_back(job),
-                Message::Assign(assignment) => self.hand_over.push(assignment),
+                Message::Append(append) => self.leader.push(*append),
+                Message::Job(job) => self.jobs.push_back(*job),
+                Message::Assign(assignment) => self.hand_over.push(*assignment),
                 Message::Interrupted(epoch) => self.hand_over.interrupted = epoch,
                 Message::Confirm => self.leader.request_confirmation(),
                 Message::Replica(progress) => {
-                    self.leader.note_progress(progress);
+                    self.leader.note_progress(*progress);
                     self.update_offsets();
                 }
                 Message::Close(reply) => {
@@ -354,7 +355,7 @@ impl LogTask {
     }
 
     fn apply_config(&mut self) {
-        let config = self.config.borrow_and_update().clone();
+        let config = self.config.borrow().clone();
         if let LogSlot::Idle(log) = &mut self.log {
             log.set_config(LogConfig::from(&config));
         }

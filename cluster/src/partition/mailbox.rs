@@ -53,13 +53,14 @@ impl SyncedAppend {
     }
 }
 
-/// A message to the task that owns a partition's log.
+/// A message to the task that owns a partition's log. The contents are boxed, because even an idle channel has memory
+/// for 32 messages.
 pub(super) enum Message {
-    Append(Append),
-    Job(LogJob),
+    Append(Box<Append>),
+    Job(Box<LogJob>),
     /// Makes the replica leader or follower, or updates its in-sync replicas. It takes effect between disk operations.
-    Assign(Assignment),
-    Replica(ReplicaProgress),
+    Assign(Box<Assignment>),
+    Replica(Box<ReplicaProgress>),
     /// With `Some(epoch)`, this follower's replication from the leader of that epoch has stopped. With `None`, it has
     /// resumed.
     Interrupted(Option<LeaderEpoch>),

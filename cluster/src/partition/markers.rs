@@ -54,7 +54,7 @@ impl Partition {
         let admitted = vec![self.markers.admit(1)?, self.context.appends.admit(1)?];
         let (reply, result) = AppendReply::new(Acks::All, admitted.into());
         let append = Append::new(Payload::Marker(marker), 0, reply);
-        self.mailbox.send(Message::Append(append)).await.map_err(|_| Error::LeaderUnavailable)?;
+        self.mailbox.send(Message::Append(append.into())).await.map_err(|_| Error::LeaderUnavailable)?;
         let receipt = result.await.unwrap_or(Err(Error::WriteTimeout))?;
 
         Ok(MarkerReceipt {

@@ -55,6 +55,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::compaction::CompactionFailure;
 pub(crate) use self::context::PartitionContext;
+use self::context::SharedConfig;
 pub(crate) use self::counts::Counts;
 pub(crate) use self::damage::Found;
 use self::directory_tasks::DirectoryTasks;
@@ -91,7 +92,7 @@ pub(crate) struct Partition {
     markers: Limit,
     guards: Mutex<VerificationGuards>,
     stall: Mutex<Option<StableOffsetStall>>,
-    config: watch::Sender<TopicConfig>,
+    config: Arc<SharedConfig>,
     offsets: watch::Receiver<PartitionOffsets>,
     reader: LogReader,
     compactor: Compactor,
@@ -101,7 +102,7 @@ pub(crate) struct Partition {
     /// lookup with a higher count first waits for the disk write in progress, because that write may have been accepted
     /// before the topic gained partitions, and may contain the key.
     checked_partitions: AtomicU32,
-    context: PartitionContext,
+    context: Arc<PartitionContext>,
     tasks: DirectoryTasks,
     reporter: Reporter,
     continuity: Mutex<Continuity>,
@@ -177,18 +178,18 @@ impl Partition {
         let reader = log.reader();
         let compactor = log.compactor();
         let keys = log.producers().keys().clone();
-        let config = watch::Sender::new(config);
+        let config = Arc::new(SharedConfig::new(config));
         let tasks = DirectoryTasks::new();
-        let context = PartitionContext { counts: context.counts.of_topic(&id.topic), ..context };
-        let task = LogTask::new(
+        let context = Arc::new(PartitionContext { counts: context.counts.of_topic(&id.topic), ..context });
+        let task = Box::new(LogTask::new(
             id.clone(),
             assignment,
             log,
-            config.subscribe(),
-            context.clone(),
+            Arc::clone(&config),
+            Arc::clone(&context),
             reporter.clone(),
             tasks.clone(),
-        );
+        ));
         let offsets = task.offsets();
         let first_sequences = task.first_sequences();
         spawn(task.run(inbox));
@@ -339,7 +340,7 @@ impl Partition {
             vec![self.queue.bytes.admit(size_of_val(sequences.as_slice()))?, self.queue.requests.admit(1)?].into(),
         )?;
         let (reply, result) = AppendReply::new(Acks::All, slot.admitted);
-        slot.place.send(Message::Append(Append::lookup(sequences, reply)));
+        slot.place.send(Message::Append(Append::lookup(sequences, reply).into()));
         // The partition was closed before the lookup completed.
         result.await.unwrap_or(Err(Error::WriteTimeout))
     }
@@ -409,7 +410,8 @@ impl Partition {
             let result = log.map(job).ok_or(Error::LeaderUnavailable);
             Box::new(move |synced| _ = sender.send(synced.and(result)))
         });
-        self.mailbox.send(Message::Job(LogJob { run, synced })).await.map_err(|_| Error::LeaderUnavailable)?;
+        let job = Box::new(LogJob { run, synced });
+        self.mailbox.send(Message::Job(job)).await.map_err(|_| Error::LeaderUnavailable)?;
         result.await.unwrap_or(Err(Error::WriteTimeout))
     }
 
@@ -423,7 +425,7 @@ impl Partition {
 
     /// Sets the topic's new config. The next write already uses it.
     pub(crate) fn configure(&self, config: TopicConfig) {
-        self.config.send_replace(config);
+        self.config.set(config);
     }
 }
 
@@ -433,21 +435,21 @@ impl AppendSlot {
     pub(crate) fn send_unchecked(self, batches: Vec<tidegate_types::RecordBatch>, bytes: usize) -> PendingAppend {
         let (reply, result) = AppendReply::new(Acks::All, self.admitted);
         let append = Append { sequences: Vec::new(), ..Append::new(Payload::Batches(batches), bytes, reply) };
-        self.place.send(Message::Append(append));
+        self.place.send(Message::Append(append.into()));
         PendingAppend::new(result)
     }
 
     /// Queues an append of `bytes`. From then on, the append runs to completion even if the caller stops waiting.
     pub(crate) fn send(self, payload: Payload, bytes: usize, acks: Acks) -> PendingAppend {
         let (reply, result) = AppendReply::new(acks, self.admitted);
-        self.place.send(Message::Append(Append {
+        self.place.send(Message::Append(Box::new(Append {
             redirect: self.redirect,
             is_in_order: self.is_in_order,
             known_partitions: self.known_partitions,
             expected_offset: self.expected_offset,
             guard: self.guard,
             ..Append::new(payload, bytes, reply)
-        }));
+        })));
         PendingAppend::new(result)
     }
 }

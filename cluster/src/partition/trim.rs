@@ -79,7 +79,7 @@ impl Partition {
     /// to completion.
     pub(crate) async fn expire(self: &Arc<Self>, hold: Option<RetentionHold>, permits: Permits) {
         let offsets = self.watch();
-        let config = self.config.subscribe();
+        let config = Arc::clone(&self.config);
         let clock = Arc::clone(&self.context.clock);
         let delay = Duration::from_millis(config.borrow().file_delete_delay_ms);
         let id = self.id.clone();

@@ -1,16 +1,26 @@
-//! Limits the number of partitions per node, because each partition keeps a file open and connections need file
-//! descriptors too.
+//! Limits the number of partitions per node, because each takes memory, and the number of files that they keep open.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tidegate_model::error::{Error, Violation};
 use tidegate_model::metadata::image::MetadataImage;
 use tidegate_model::security::principal::Principal;
 use tidegate_model::user_limit::user_limit;
-use tidegate_types::NodeId;
+use tidegate_storage::PartitionLog;
+use tidegate_types::{NodeId, Timestamp};
+use tokio::time::{sleep, timeout};
 
 use super::registry::PartitionRegistry;
+
+/// The number of partitions that may be scanned in each shortest pause between scans.
+const PARTITIONS_PER_SCAN: usize = 5_000;
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A partition counts as idle when it has had no append for this long.
+const IDLE_MS: u64 = 3_000;
+/// How long the closing of one partition's file may delay the others.
+const CLOSE_WAIT: Duration = Duration::from_secs(1);
 
 /// The number of replicas on one node, used to enforce its partition limits.
 #[derive(Debug, Default)]
@@ -65,6 +75,34 @@ impl Drop for PlannedPartitions<'_> {
 }
 
 impl PartitionRegistry {
+    /// The pause between two scans of all partitions. It grows with their number up to ten times `shortest`, because
+    /// the scans would otherwise keep an idle node busy.
+    pub(crate) fn scan_pause(&self, shortest: Duration) -> Duration {
+        let partitions: usize = self.topics.load().values().map(|open| open.slots.len()).sum();
+        shortest * u32::try_from((partitions / PARTITIONS_PER_SCAN).clamp(1, 10)).unwrap_or(1)
+    }
+
+    /// Closes the files of idle partitions while few file descriptors are left for the partitions that are written.
+    pub(super) async fn close_idle_files(self: Arc<Self>) {
+        loop {
+            sleep(FILE_CHECK_INTERVAL).await;
+            let open_files = self.store.open_files();
+            metrics::gauge!("tidegate_partition_files_open").set(open_files as f64);
+
+            let excess = files_to_close(open_files, self.config.limits.partition_files);
+            if excess == 0 {
+                continue;
+            }
+
+            let partitions = self.all_open().into_iter().map(|(_, partition)| partition);
+            let open = partitions.filter_map(|partition| Some((partition.reader().open_file_written_at()?, partition)));
+            for partition in longest_idle(open, self.context.clock.moment().wall).take(excess) {
+                // The partition reports a failed sync itself.
+                let _ = timeout(CLOSE_WAIT, partition.with_log(PartitionLog::close_file)).await;
+            }
+        }
+    }
+
     /// Reserves capacity for new partitions with these replicas. `limits` gives each node's maximum number of
     /// partitions. Keep the result until the metadata lists the partitions.
     ///
@@ -113,10 +151,40 @@ impl PartitionRegistry {
     }
 }
 
+/// Once three quarters of the limit are in use, files are closed until half of it is free.
+fn files_to_close(open: usize, limit: usize) -> usize {
+    if open > limit - limit.div_ceil(4) { open - limit / 2 } else { 0 }
+}
+
+/// The idle ones among `partitions`, which come with the time of their last append, longest idle first.
+fn longest_idle<T>(partitions: impl Iterator<Item = (Timestamp, T)>, now: Timestamp) -> impl Iterator<Item = T> {
+    // A time in the future is from before the clock was set back.
+    let mut idle = Vec::from_iter(partitions.filter(|(written, _)| now.millis().abs_diff(written.millis()) >= IDLE_MS));
+    idle.sort_by_key(|(written, _)| *written);
+    idle.into_iter().map(|(_, partition)| partition)
+}
+
 fn count_replicas(partitions: &[Vec<NodeId>]) -> BTreeMap<NodeId, usize> {
     let mut counts = BTreeMap::new();
     for node in partitions.iter().flatten() {
         *counts.entry(*node).or_default() += 1;
     }
     counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_idle_files_are_closed_when_few_are_left() {
+        assert_eq!(
+            [(75, 100), (76, 100), (1, 1), (0, 0)].map(|(open, limit)| files_to_close(open, limit)),
+            [0, 26, 1, 0]
+        );
+
+        let written = [9_000, 7_000, i64::MIN, 99_000, 7_001].map(|time| (Timestamp::from_millis(time), time));
+        let idle = longest_idle(written.into_iter(), Timestamp::from_millis(10_000));
+        assert_eq!(Vec::from_iter(idle), [i64::MIN, 7_000, 99_000]);
+    }
 }

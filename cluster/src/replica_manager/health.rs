@@ -15,7 +15,7 @@ use super::registry::PartitionRegistry;
 use crate::faults::{Availability, Fault, FaultKind};
 use crate::partition::RoleChange;
 
-/// The interval at which the free disk space is measured and the metrics are set.
+/// The interval at which the free disk space is measured, and the shortest at which the metrics are set.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl PartitionRegistry {
@@ -71,8 +71,12 @@ impl PartitionRegistry {
         let mut lag = ReplicaLag::default();
         loop {
             self.set_lag_metrics(&mut lag);
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            self.check_disk().await;
+            let next_scan = tokio::time::Instant::now() + self.scan_pause(CHECK_INTERVAL);
+            while tokio::time::Instant::now() < next_scan {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                self.measure_disk().await;
+            }
+            self.set_health_metrics();
         }
     }
 
@@ -95,6 +99,12 @@ impl PartitionRegistry {
 
     /// Measures the free disk space and sets the metrics. `None` if it cannot be measured.
     pub(crate) async fn check_disk(&self) -> Option<DiskSpace> {
+        let space = self.measure_disk().await;
+        self.set_health_metrics();
+        space
+    }
+
+    async fn measure_disk(&self) -> Option<DiskSpace> {
         let store = Arc::clone(&self.store);
         let directory = self.store.root().display().to_string();
         let measured = run_blocking(move || store.check_room()).await;
@@ -106,7 +116,6 @@ impl PartitionRegistry {
             tracing::debug!(directory, ?measured, "the free disk space could not be measured");
         }
         self.faults.set(FaultKind::DiskFull, self.store.why_full());
-        self.set_health_metrics();
         measured.ok()?.ok()
     }
 

@@ -12,7 +12,7 @@
 //! | `retention`, `compaction` | removing old records |
 //! | `reports`, `repair` | the ends of logs without a leader; damaged replicas |
 //! | `health`, `lag`, `stalls` | faults, free disk space, the lag of followers and stalls, for operators |
-//! | `capacity` | the limit on the number of partitions |
+//! | `capacity` | the limits on the number of partitions and on their open files |
 
 mod assignments;
 mod capacity;

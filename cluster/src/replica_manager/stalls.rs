@@ -43,7 +43,7 @@ impl PartitionRegistry {
         let mut progress = Progress::default();
         loop {
             self.find_stalls(&mut progress, Instant::now());
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            tokio::time::sleep(self.scan_pause(CHECK_INTERVAL)).await;
         }
     }
 

@@ -45,6 +45,7 @@ impl PartitionRegistry {
         self.spawn(Self::write_checkpoints);
         self.spawn(Self::maintain_journal);
         self.spawn(Self::run_retention);
+        self.spawn(Self::close_idle_files);
         self.spawn(Self::watch_health);
         self.spawn(Self::watch_for_stalls);
         self.spawn(Self::retry_failed);

@@ -291,6 +291,14 @@ class DeadLettersChosen(TypedDict):
     count: int
 
 
+class EarlierPartitionCount(TypedDict):
+    """A partition count that a topic had until partitions were added."""
+
+    end_offsets: list[int]
+    partitions: int
+    until: int
+
+
 class ElectLeaders(TypedDict):
     """A request to elect partition leaders."""
 
@@ -729,6 +737,7 @@ class LimitsResponse(TypedDict):
     key_bytes: int
     max_bytes: int
     max_wait_ms: int
+    partition_files: int
     partition_in_flight_bytes: int
     partition_in_flight_requests: int
     partitions: int
@@ -1766,6 +1775,7 @@ class TopicHistory(TypedDict):
     """The metadata that a backup saves so that consumers' cursors (saved read positions) stay valid after a restore:
     the topic's leader epochs and missing offset ranges."""
 
+    earlier_partition_counts: NotRequired[list["EarlierPartitionCount"]]
     logs: list["HistoryLog"]
     removed: list["RemovedRecords"]
 

@@ -414,6 +414,16 @@ export type DeadLettersChosen = {
   count: number;
 };
 
+/** A partition count that a topic had until partitions were added. */
+export type EarlierPartitionCount = {
+  /** The end offset of each partition shortly before that time. It is 0 or missing if it is not known. */
+  end_offsets: Array<number>;
+  /** Number of partitions. */
+  partitions: number;
+  /** When partitions were added, in ms since 1970. */
+  until: number;
+};
+
 /** A request to elect partition leaders. */
 export type ElectLeaders = {
   /** The kind of election. */
@@ -1120,11 +1130,16 @@ export type LimitsResponse = {
   max_bytes: number;
   /** Maximum `max_wait_ms` of a fetch, in ms. */
   max_wait_ms: number;
+  /**
+   * Maximum number of partitions that keep a file open. Each write to a further partition opens and syncs its file,
+   * which is slower. Idle partitions close their files when the limit is near.
+   */
+  partition_files: number;
   /** Maximum size of the requests that are queued for one partition, in bytes. */
   partition_in_flight_bytes: number;
   /** Maximum number of requests that are queued for one partition. */
   partition_in_flight_requests: number;
-  /** Maximum number of partitions on the node, in all topics together. Each partition needs an open file. */
+  /** Maximum number of partitions on the node, in all topics together. */
   partitions: number;
   /** Maximum number of partitions of a topic. */
   partitions_per_topic: number;
@@ -2837,6 +2852,11 @@ export type TopicDifference = {
  * the topic's leader epochs and missing offset ranges.
  */
 export type TopicHistory = {
+  /**
+   * The partition counts that the topic had before partitions were added, oldest first. A queue needs them to keep
+   * the order of a key.
+   */
+  earlier_partition_counts?: Array<EarlierPartitionCount>;
   /**
    * The topic's incarnations. Restoring a topic from a backup creates a new incarnation. The current incarnation is
    * listed first, followed by the earlier incarnations that it descends from.

@@ -164,7 +164,7 @@ pub const DEFINITIONS: &[Definition] = &[
     define("limit.max.wait.ms", int(0, DAY_MS), "55000", "Maximum duration of a long poll, in ms."),
     define("limit.partition.in.flight.bytes", int(1 << 20, 1024 * GIB), "67108864", "Maximum total size of the requests that wait for one partition, in bytes. Each protocol is counted separately."),
     define("limit.partition.in.flight.requests", int(1, 1_000_000), "1000", "Maximum number of requests that wait for one partition."),
-    define("limit.partitions", int(1, 1_000_000), "1000000", "Maximum number of partitions. A lower value leaves more file descriptors for connections."),
+    define("limit.partitions", int(1, 1_000_000), "100000", "Maximum number of partition replicas on the node. Each takes memory, even if it is idle."),
     define("limit.produce.timeout.ms", int(1, DAY_MS), "120000", "Maximum timeout_ms of a produce request, in ms."),
     define("limit.records.per.request", int(1, 1_000_000), "10000", "Maximum number of records in a request."),
     define("listeners", Kind::List, "CLIENT://127.0.0.1:8080,KAFKA://127.0.0.1:9092", "The addresses to listen on: CLIENT://host:port for HTTP, KAFKA://host:port for Kafka's clients, and PEER://host:port for other nodes; port 0 selects a free port. With the default, the node starts even if port 9092 is in use. A node with peers or a secret has PEER://127.0.0.1:8081 by default."),

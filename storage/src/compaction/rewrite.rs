@@ -149,7 +149,7 @@ pub(crate) fn rewrite(
     let (manifest_entry, indexes) = segment.indexes(end);
     let sealed = segment.seal(disk, end, Some(&manifest_entry), true);
     // Keep the files open, because from now on their paths may refer to other files.
-    sealed.pin(segment.opened());
+    sealed.pin(Arc::clone(segment.opened()));
     for (old, opened) in group.iter().zip(pins) {
         old.pin(opened);
     }

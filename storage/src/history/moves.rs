@@ -57,6 +57,7 @@ impl World {
                     partition.append(random, self.now, &format!("{turn}"))
                 },
             ),
+            40..42 if !partition.is_poisoned => ("close the file", partition.close_file()),
             40..44 => ("sync", if partition.is_poisoned { Outcome::Done } else { partition.sync() }),
             44..49 if !partition.is_poisoned => ("trim", partition.trim(random.below(8).min(random.below(8)) * 143)?),
             49..55 if !partition.is_poisoned => ("expire", partition.expire(moment)?),

@@ -186,7 +186,15 @@ impl Partition {
     }
 
     pub(super) fn sync(&mut self) -> Outcome {
-        match self.log().sync() {
+        self.sync_with(PartitionLog::sync)
+    }
+
+    pub(super) fn close_file(&mut self) -> Outcome {
+        self.sync_with(PartitionLog::close_file)
+    }
+
+    fn sync_with(&mut self, sync: fn(&mut PartitionLog) -> Result<(), Error>) -> Outcome {
+        match sync(self.log()) {
             Ok(()) => {
                 self.model.synced_end = self.model.end;
                 Outcome::Done

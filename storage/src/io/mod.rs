@@ -58,6 +58,8 @@ pub trait Io: Send + Sync + Debug {
     /// Takes the exclusive lock on a file, and creates the file if it does not exist. Fails with
     /// [`io::ErrorKind::WouldBlock`] if another process has the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
+    /// How many files the process may have open.
+    fn open_files_max(&self) -> usize;
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -261,6 +263,11 @@ impl Io for RealIo {
         let found = rustix::fs::statvfs(path)?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
         Ok(DiskSpace { free: bytes(found.f_bavail), total: bytes(found.f_blocks) })
+    }
+
+    fn open_files_max(&self) -> usize {
+        let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+        limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
     }
 
     fn boot_id(&self) -> Option<String> {

@@ -1,6 +1,6 @@
 //! Opens the journal at startup, and replays it for all logs or for a single log.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
@@ -83,31 +83,43 @@ impl Journal {
             return Ok(BTreeMap::new());
         }
         let directories = log_directories(self.io.as_ref(), root)?;
-        let mut open = |log| {
-            Some(directories.get(&log).map_or_else(|| Err(no_directory(root, log)), |directory| self.target(directory)))
-        };
-        let replayed = replay(self.io.as_ref(), &self.directory, &checkpoint, &mut open)?;
-        if let Some(lost) = replayed.lost_frames.into_iter().next() {
-            return Err(with_advice(lost, root));
-        }
-        let mut logs: Vec<_> =
-            replayed.logs.into_iter().map(|(log, target)| (log, target.and_then(Target::into_whole))).collect();
-        self.sync_all(&mut logs);
-        let mut state = self.state.lock();
         let mut ends = BTreeMap::new();
         let mut completed = 0;
-        for (log, target) in logs {
-            let directory = directories.get(&log).cloned();
-            match &target {
-                Ok(target) => {
-                    ends.extend(directory.as_deref().and_then(partition_of).map(|tp| (tp, target.end)));
-                    completed += usize::from(target.first_missing.is_some());
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "could not replay the journal into a log; the journal keeps its records")
-                }
+        let mut replayed = BTreeSet::new();
+        let mut is_complete = false;
+
+        // The journal can have records of more logs than the process can open at once.
+        while !is_complete {
+            is_complete = true;
+            let mut room = (self.io.open_files_max() / 2).max(1);
+            let mut open = |log| {
+                is_complete &= room > 0 || replayed.contains(&log);
+                (room > 0 && replayed.insert(log)).then(|| {
+                    room -= 1;
+                    directories.get(&log).map_or_else(|| Err(no_directory(root, log)), |found| self.target(found))
+                })
+            };
+            let pass = replay(self.io.as_ref(), &self.directory, &checkpoint, &mut open)?;
+            if let Some(lost) = pass.lost_frames.into_iter().next() {
+                return Err(with_advice(lost, root));
             }
-            state.logs.insert(log, JournaledLog { directory, unsettled: target.err().map(|_| 0) });
+
+            let mut logs =
+                Vec::from_iter(pass.logs.into_iter().map(|(log, target)| (log, target.and_then(Target::into_whole))));
+            self.sync_all(&mut logs);
+            for (log, target) in logs {
+                let directory = directories.get(&log).cloned();
+                match &target {
+                    Ok(target) => {
+                        ends.extend(directory.as_deref().and_then(partition_of).map(|tp| (tp, target.end)));
+                        completed += usize::from(target.first_missing.is_some());
+                    }
+                    Err(error) => {
+                        tracing::warn!(%error, "could not replay the journal into a log; the journal keeps its records")
+                    }
+                }
+                self.state.lock().logs.insert(log, JournaledLog { directory, unsettled: target.err().map(|_| 0) });
+            }
         }
         tracing::info!(partitions = ends.len(), completed, "replayed the journal");
         Ok(ends)

@@ -58,7 +58,7 @@ impl PartitionLog {
         let active = self.active.as_ref()?;
         self.detached_end = Some(self.log_end);
         let is_new = active.gate().request(SegmentEnd { offset: self.log_end, bytes: active.bytes() });
-        let segment = active.opened();
+        let segment = Arc::clone(active.opened());
         let gate = Arc::clone(active.gate());
         is_new.then(|| DetachedSync { disk: self.disk.clone(), directory: self.directory.clone(), segment, gate })
     }

@@ -32,9 +32,11 @@ impl PartitionLog {
     }
 
     /// Whether an append of about `bytes` bytes, ending at offset `end`, is cheap. A cheap append can be made durable
-    /// through the journal (write-ahead log), and needs no segment roll, new leader epoch or checkpoint write.
+    /// through the journal (write-ahead log), and needs no file to be opened, and no segment roll, new leader epoch or
+    /// checkpoint write.
     pub fn is_quick_append(&self, bytes: u64, end: Offset, epoch: LeaderEpoch) -> bool {
         self.saved.existence
+            && self.file_permit.is_some()
             && self.fits_journal(bytes)
             && self.epochs.latest() == Some(epoch)
             && !self.needs_roll(bytes, end)

@@ -24,6 +24,7 @@ use crate::producer_state::ProducerState;
 use crate::reader::LogReader;
 use crate::segment::arrivals::LogClock;
 use crate::segment::disk::Disk;
+use crate::segment::file_limit::FilePermit;
 use crate::segment::list::SegmentList;
 use crate::segment::manifest::ManifestEntry;
 use crate::segment::{ActiveSegment, Segment};
@@ -34,6 +35,7 @@ mod detached_sync;
 pub(crate) mod ends;
 mod first_records;
 mod journaled;
+mod open_file;
 mod producer_state;
 pub mod recovery;
 mod replace_segments;
@@ -87,6 +89,8 @@ pub struct PartitionLog {
     /// The segment that receives appends. `None` only after an attempt to empty the log ([`PartitionLog::begin_at`])
     /// has failed partway.
     active: Option<ActiveSegment>,
+    /// Lets the log keep the active segment's file open between operations.
+    file_permit: Option<FilePermit>,
     shared: Arc<SegmentList>,
     /// The current time, as last given to the log. It is recorded as the arrival time of subsequent appends.
     now: Moment,
@@ -200,6 +204,7 @@ impl PartitionLog {
             synced_bytes: active.bytes(),
             detached_end: None,
             active: Some(active),
+            file_permit: None,
             shared,
             now,
             log_end,
@@ -328,6 +333,7 @@ impl PartitionLog {
         let bytes: u64 = batches.iter().map(|batch| batch.len() as u64).sum();
         self.disk.free_space.take(bytes)?;
         self.save_existence()?;
+        self.open_file()?;
         self.roll_if_needed(bytes, end)?;
         self.bound_unsynced(bytes)?;
         let is_journaled = self.fits_journal(bytes);
@@ -335,7 +341,8 @@ impl PartitionLog {
         if self.synced_end == self.log_end {
             self.synced_bytes = active.bytes();
         }
-        let segment_bytes = Some(self.config.segment_bytes).filter(|_| self.config.syncs_each_append && !is_journaled);
+        let may_prepare = self.config.syncs_each_append && !is_journaled && self.file_permit.is_some();
+        let segment_bytes = may_prepare.then_some(self.config.segment_bytes);
         // If the disk has space for the batches but not for the preallocated zeros, write only the batches.
         let prepares = segment_bytes
             .is_some_and(|most| self.disk.free_space.has(active.prepared_by(bytes, most)).unwrap_or(false));
@@ -407,6 +414,12 @@ impl PartitionLog {
     /// # Errors
     /// Same as [`PartitionLog::sync`].
     pub fn close(mut self) -> Result<Offset, Error> {
+        let saved = self.save_all();
+        self.active.into_iter().for_each(|active| active.abandon(&self.disk));
+        saved
+    }
+
+    fn save_all(&mut self) -> Result<Offset, Error> {
         self.finish_active()?;
         self.save_arrivals();
         self.save_producers();

@@ -34,7 +34,8 @@ impl PartitionLog {
         let io = Arc::clone(&self.disk.io);
         // If no sync has failed, copying the segment is unnecessary but harmless.
         self.disk.suspects.add(io.as_ref(), &self.directory);
-        if self.active.is_some() {
+        if let Some(active) = &mut self.active {
+            active.open()?;
             self.rewrite_active(now)?;
         }
         let reason = self.poisoned.take();

@@ -53,6 +53,7 @@ impl PartitionLog {
     /// Like [`PartitionLog::roll`]. `may_have_gaps` says whether the segment being sealed may have offset gaps.
     pub(super) fn roll_with_gaps(&mut self, may_have_gaps: bool) -> Result<(), Error> {
         self.finish_active()?;
+        self.open_file()?;
         assert!(self.synced_end == self.log_end, "only the last segment can have unsynced records");
         assert!(self.unsettled_key().is_none(), "a sealed segment does not depend on the journal");
 

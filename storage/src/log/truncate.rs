@@ -159,6 +159,8 @@ impl PartitionLog {
 
     /// Carries out a truncation: records it on disk, updates the log in memory, and then changes the files.
     fn truncate(&mut self, truncation: Truncation, kept: KeptPart) -> Result<(), Error> {
+        // Readers of the old segment list must not open the file by its name any more.
+        self.open_file()?;
         if self.journal.is_unsettled {
             self.sync()?;
         }

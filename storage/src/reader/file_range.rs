@@ -28,7 +28,7 @@ pub struct FileRange {
     file: Arc<dyn File>,
     position: u64,
     bytes: u64,
-    /// A weak reference to the open segment, set only if the segment was the log's active segment when this range was
+    /// A weak reference to the open segment, set only if the log's writer kept the segment open when this range was
     /// created. If the reference can no longer be upgraded, the log has closed the segment's file since then.
     active: Option<Weak<OpenSegment>>,
     guard: Option<Guard>,
@@ -49,12 +49,12 @@ const SCRATCH_BYTES: usize = 128 << 10;
 
 impl FileRange {
     fn new(segment: &Segment, opened: &Arc<OpenSegment>, position: u64, bytes: u64) -> Self {
-        let active = (!segment.is_sealed()).then(|| Arc::downgrade(opened));
+        let active = segment.is_held_open().then(|| Arc::downgrade(opened));
         Self { file: Arc::clone(&opened.file), position, bytes, active, guard: None, owner: 0 }
     }
 
-    /// Counts the sealed segment files that `ranges` keep open, so that the caller can limit open files. The ranges
-    /// must be in log order.
+    /// Counts the files that `ranges` keep open and the log's writer does not, so that the caller can limit open files.
+    /// The ranges must be in log order.
     pub fn sealed_files(ranges: &[Self]) -> usize {
         ranges.chunk_by(Self::shares_file_with).filter(|ranges| ranges[0].active.is_none()).count()
     }

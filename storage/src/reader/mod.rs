@@ -44,6 +44,13 @@ impl LogReader {
         self.shared.log_start()
     }
 
+    /// When the active segment was last appended to, if the log keeps its file open. The time is the lowest possible if
+    /// the segment is empty.
+    pub fn open_file_written_at(&self) -> Option<Timestamp> {
+        let segments = self.shared.segments.load();
+        segments.last().filter(|last| last.is_held_open()).map(|last| Timestamp::from_millis(last.arrivals.get().last))
+    }
+
     /// Size of all segments in bytes.
     pub fn size_bytes(&self) -> u64 {
         self.shared.segments.load().iter().map(|segment| segment.bytes()).sum()
@@ -54,8 +61,8 @@ impl LogReader {
         let segments = self.shared.segments.load();
         let first = holding(&segments, start);
         segments.iter().skip(first).enumerate().fold(0, |sum, (i, segment)| {
-            let opened = if i == 0 { segment.if_open() } else { None };
-            let skipped = opened.map_or(0, |opened| opened.index.lookup(start.since(segment.base)));
+            let index = if i == 0 { segment.index_in_memory() } else { None };
+            let skipped = index.map_or(0, |index| index.lookup(start.since(segment.base)));
             sum + segment.bytes().saturating_sub(skipped)
         })
     }

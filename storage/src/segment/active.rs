@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use tidegate_types::{BatchHeader, Offset, SequencedBatch};
 
+use super::active_file::ActiveFile;
 use super::arrivals::{ArrivalHints, Arrivals, SharedArrivals};
 use super::cache::OpenSegment;
 use super::disk::Disk;
@@ -24,7 +25,9 @@ use crate::io::{File, Io};
 #[derive(Debug)]
 pub(crate) struct ActiveSegment {
     shared: Arc<Segment>,
-    opened: Arc<OpenSegment>,
+    file: Arc<ActiveFile>,
+    /// `None` while the file is closed. All of its content is synced then.
+    opened: Option<Arc<OpenSegment>>,
     gate: Arc<SyncGate>,
     rule: IndexRule,
     /// The largest record timestamp in the segment so far, and the first batch that has this timestamp.
@@ -100,14 +103,16 @@ impl ActiveSegment {
         let opened = Arc::new(OpenSegment::new(file, index, times));
         let bytes = AtomicU64::new(0);
         let max_timestamp = AtomicI64::new(i64::MIN);
-        let body = Body::Active(Arc::clone(&opened));
+        let file = Arc::new(ActiveFile::new(Arc::clone(&opened)));
+        let body = Body::Active(Arc::clone(&file));
         let arrivals = SharedArrivals::new(Arrivals::NONE);
         let dense_from = AtomicU64::new(base.get());
         let shared = Arc::new(Segment { base, path, bytes, max_timestamp, dense_from, arrivals, body });
         let rule = IndexRule::new(index_interval_bytes);
         Self {
             shared,
-            opened,
+            file,
+            opened: Some(opened),
             gate: Arc::default(),
             rule,
             latest: None,
@@ -169,7 +174,7 @@ impl ActiveSegment {
         }
         self.first_timestamp.get_or_insert(header.max_timestamp);
         if let Some(entry) = self.rule.batch(self.shared.base, header, position) {
-            self.opened.index.push(entry);
+            self.file.index.push(entry);
             self.note_latest();
         }
         self.shared.bytes.store(position + header.total_bytes() as u64, Ordering::Release);
@@ -178,7 +183,7 @@ impl ActiveSegment {
     /// Adds the segment's largest timestamp to the time index, unless the index already has it.
     fn note_latest(&self) {
         if let Some(latest) = self.latest {
-            self.opened.times.push(latest);
+            self.file.times.push(latest);
         }
     }
 
@@ -205,18 +210,20 @@ impl ActiveSegment {
     /// from it. A failure is harmless: the records can only appear younger, and be retained longer.
     pub(crate) fn date_file(&self) {
         let last = self.shared.arrivals.get().last;
+        let path = &self.shared.path;
+        let date = |opened: Arc<OpenSegment>| opened.file.set_modified(last).map_err(Error::io("date", path));
         if last > i64::MIN
-            && let Err(error) = self.opened.file.set_modified(last)
+            && let Err(error) = self.shared.open().and_then(date)
         {
-            tracing::debug!(path = %self.shared.path.display(), %error, "could not set the modification time");
+            tracing::debug!(%error, "could not set the modification time");
         }
     }
 
     /// Whether the offset index or the time index has reached the size limit `bytes`, so that the log must roll. The
     /// time index's size includes the final entry that is added at the roll.
     pub(crate) fn has_full_index(&self, bytes: u64) -> bool {
-        let offsets = self.opened.index.len() as u64;
-        let times = self.opened.times.len() as u64;
+        let offsets = self.file.index.len() as u64;
+        let times = self.file.times.len() as u64;
         offsets >= bytes / IndexEntry::BYTES as u64 || times + 1 >= bytes / TimeEntry::BYTES as u64
     }
 
@@ -236,12 +243,12 @@ impl ActiveSegment {
         let prepared = segment_bytes.map_or(end, |most| prepare_to(begin, end, self.prepared, most));
         let zeros = zeros(prepared - end);
         parts.push(zeros);
-        let mut written = self.opened.file.write_all_at(&parts, begin);
+        let mut written = self.file().write_all_at(&parts, begin);
         self.prepared = self.prepared.max(prepared);
         if !zeros.is_empty() && written.as_ref().is_err_and(is_full) {
             // The batches may fit without the zeros.
             parts.pop();
-            written = self.opened.file.write_all_at(&parts, begin);
+            written = self.file().write_all_at(&parts, begin);
         }
         written?;
         for batch in batches {
@@ -250,8 +257,38 @@ impl ActiveSegment {
         Ok(())
     }
 
+    /// The file, which must be open.
     pub(crate) fn file(&self) -> &dyn File {
-        self.opened.file.as_ref()
+        self.opened().file.as_ref()
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.opened.is_some()
+    }
+
+    /// Opens the file if it is closed.
+    pub(crate) fn open(&mut self) -> Result<(), Error> {
+        if self.opened.is_none() {
+            let opened = self.shared.open()?;
+            self.file.hold(Arc::clone(&opened));
+            self.opened = Some(opened);
+        }
+        Ok(())
+    }
+
+    /// Closes the file for good. Readers can outlive a log by any time, and would otherwise keep its file open outside
+    /// the limit on open files.
+    pub(crate) fn abandon(self, disk: &Disk) {
+        self.file.retire();
+        self.file.release(disk);
+        self.file.leave_cache();
+    }
+
+    /// Closes the file, which must be synced and end with its last batch.
+    pub(crate) fn close(&mut self, disk: &Disk) {
+        assert!(!self.is_prepared() && !self.cut_unsynced, "a closed file has no pending changes");
+        self.file.release(disk);
+        self.opened = None;
     }
 
     /// Writes `.index` and `.timeindex`. Returns the `segment-checkpoint` entry that describes the segment up to offset
@@ -265,17 +302,16 @@ impl ActiveSegment {
     /// Builds the `segment-checkpoint` entry that describes the segment up to offset `end`, and the contents of its
     /// index files.
     pub(crate) fn indexes(&self, end: Offset) -> (ManifestEntry, IndexFiles) {
-        let files = IndexFiles {
-            index: self.opened.index.to_bytes(),
-            times: self.opened.times.to_bytes_closed_by(self.latest),
-        };
+        let files =
+            IndexFiles { index: self.file.index.to_bytes(), times: self.file.times.to_bytes_closed_by(self.latest) };
         let sums = IndexChecksums { index: crc32c::crc32c(&files.index), times: crc32c::crc32c(&files.times) };
         (ManifestEntry { sums, ..self.entry_without_checksums(end) }, files)
     }
 
-    /// The open file with its indexes.
-    pub(crate) fn opened(&self) -> Arc<OpenSegment> {
-        Arc::clone(&self.opened)
+    /// The file, which must be open, with its indexes.
+    pub(crate) fn opened(&self) -> &Arc<OpenSegment> {
+        let Some(opened) = &self.opened else { unreachable!("the log opens its active segment before it changes it") };
+        opened
     }
 
     /// Builds the segment's entry for `segment-checkpoint`, without the checksums of its index files.
@@ -306,14 +342,14 @@ impl ActiveSegment {
         sealed.dense_from.store(self.shared.dense_from.load(Ordering::Acquire), Ordering::Release);
         if let Body::Sealed(Sealed { key, .. }) = &sealed.body {
             // Keep the file open, because readers near the end of the log still use it.
-            disk.cache.put(*key, Arc::clone(&self.opened));
+            disk.cache.put(*key, Arc::clone(self.opened()));
         }
         Arc::new(sealed)
     }
 
     /// Syncs the file, which also makes an earlier truncation durable.
     pub(crate) fn sync(&mut self) -> std::io::Result<()> {
-        self.gate.sync(self.opened.file.as_ref())?;
+        self.gate.sync(self.file())?;
         self.cut_unsynced = false;
         Ok(())
     }
@@ -334,11 +370,17 @@ impl ActiveSegment {
 
     /// Truncates the file after its last batch, removing preallocated zeros and the remains of a failed write.
     pub(crate) fn cut_to_end(&mut self) -> std::io::Result<()> {
-        self.opened.file.set_len(self.bytes())?;
+        self.file().set_len(self.bytes())?;
         self.date_file();
         self.prepared = 0;
         self.cut_unsynced = true;
         Ok(())
+    }
+}
+
+impl Drop for ActiveSegment {
+    fn drop(&mut self) {
+        self.file.retire();
     }
 }
 

@@ -1,5 +1,5 @@
-//! A cache of open sealed segments (LRU). A sealed segment that is not in the cache has no file handle and no index in
-//! memory.
+//! A cache (LRU) of the segments that are open only for reading. A sealed segment that is not in the cache has no file
+//! handle and no index in memory.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -12,8 +12,6 @@ use super::index::{IndexEntry, OffsetIndex};
 use super::time_index::{TimeEntry, TimeIndex};
 use crate::io::File;
 
-/// The maximum number of sealed segments that are kept open.
-const SEGMENTS_MAX: usize = 256;
 /// The maximum total size of the segment indexes in the cache, in bytes. A segment whose indexes alone exceed the limit
 /// is still cached.
 const INDEX_BYTES_MAX: usize = 64 << 20;
@@ -22,16 +20,20 @@ const INDEX_BYTES_MAX: usize = 64 << 20;
 #[derive(Debug)]
 pub(crate) struct OpenSegment {
     pub(crate) file: Arc<dyn File>,
-    pub(crate) index: OffsetIndex,
-    pub(crate) times: TimeIndex,
+    pub(crate) index: Arc<OffsetIndex>,
+    pub(crate) times: Arc<TimeIndex>,
     /// The guard, such as a permit for an open file, that all readers of this segment share. See
     /// [`FileRange::share_active_guard`](crate::FileRange::share_active_guard).
     pub(crate) readers_guard: Mutex<Option<Weak<dyn Any + Send + Sync>>>,
 }
 
 impl OpenSegment {
-    pub(crate) fn new(file: Arc<dyn File>, index: OffsetIndex, times: TimeIndex) -> Self {
-        Self { file, index, times, readers_guard: Mutex::default() }
+    pub(crate) fn new(
+        file: Arc<dyn File>,
+        index: impl Into<Arc<OffsetIndex>>,
+        times: impl Into<Arc<TimeIndex>>,
+    ) -> Self {
+        Self { file, index: index.into(), times: times.into(), readers_guard: Mutex::default() }
     }
 
     fn index_bytes(&self) -> usize {
@@ -44,10 +46,11 @@ impl OpenSegment {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct CacheKey(u64);
 
-/// Keeps recently read sealed segments open, with their indexes in memory. When it is full, the least recently used
+/// Keeps recently read segments open, with their indexes in memory. When it is full, the least recently used
 /// segments are closed.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct SegmentCache {
+    segments_max: usize,
     next_key: AtomicU64,
     open: Mutex<OpenSegments>,
 }
@@ -63,10 +66,16 @@ struct OpenSegments {
 struct Cached {
     /// When the segment was last used, as a value of the counter [`OpenSegments::uses`]. The lowest is evicted first.
     last_use: u64,
+    /// The size of the indexes when they were added. Those of an active segment can grow later.
+    index_bytes: usize,
     opened: Arc<OpenSegment>,
 }
 
 impl SegmentCache {
+    pub(crate) fn new(segments_max: usize) -> Self {
+        Self { segments_max, next_key: AtomicU64::new(0), open: Mutex::default() }
+    }
+
     /// The key of a new segment, which is not in the cache yet.
     pub(crate) fn new_key(&self) -> CacheKey {
         CacheKey(self.next_key.fetch_add(1, Ordering::Relaxed))
@@ -92,16 +101,18 @@ impl SegmentCache {
         let mut open = self.lock();
         open.uses += 1;
         let now = open.uses;
-        open.index_bytes += opened.index_bytes();
-        let before = open.segments.insert(key, Cached { last_use: now, opened });
+        let index_bytes = opened.index_bytes();
+        open.index_bytes += index_bytes;
+        let before = open.segments.insert(key, Cached { last_use: now, index_bytes, opened });
         // Two readers may have opened the segment at the same time.
-        open.index_bytes -= before.as_ref().map_or(0, |cached| cached.opened.index_bytes());
+        open.index_bytes -= before.as_ref().map_or(0, |cached| cached.index_bytes);
         closed.extend(before.map(|cached| cached.opened));
-        while open.segments.len() > SEGMENTS_MAX || (open.index_bytes > INDEX_BYTES_MAX && open.segments.len() > 1) {
+        while open.segments.len() > self.segments_max || (open.index_bytes > INDEX_BYTES_MAX && open.segments.len() > 1)
+        {
             let oldest = open.segments.iter().min_by_key(|(_, cached)| cached.last_use).map(|(key, _)| *key);
-            let Some(Cached { opened, .. }) = oldest.and_then(|oldest| open.segments.remove(&oldest)) else { break };
-            open.index_bytes -= opened.index_bytes();
-            closed.push(opened);
+            let Some(cached) = oldest.and_then(|oldest| open.segments.remove(&oldest)) else { break };
+            open.index_bytes -= cached.index_bytes;
+            closed.push(cached.opened);
         }
         drop(open);
         // Close the files outside the lock.
@@ -112,7 +123,7 @@ impl SegmentCache {
     pub(crate) fn clear(&self, key: CacheKey) {
         let mut open = self.lock();
         let closed = open.segments.remove(&key);
-        open.index_bytes -= closed.as_ref().map_or(0, |cached| cached.opened.index_bytes());
+        open.index_bytes -= closed.as_ref().map_or(0, |cached| cached.index_bytes);
         drop(open);
         drop(closed);
     }
@@ -130,6 +141,8 @@ mod tests {
     use super::*;
     use crate::io::{Faulty, Io};
 
+    const SEGMENTS_MAX: usize = 256;
+
     fn opened(disk: &Faulty, entries: u32) -> Arc<OpenSegment> {
         let file = disk.open(Path::new("/f")).unwrap();
         let index = OffsetIndex::default();
@@ -142,7 +155,7 @@ mod tests {
     fn the_most_recently_used_stay() {
         let disk = Faulty::new();
         disk.create(Path::new("/f")).unwrap();
-        let cache = SegmentCache::default();
+        let cache = SegmentCache::new(SEGMENTS_MAX);
         let keys: Vec<CacheKey> = (0..SEGMENTS_MAX + 10).map(|_| cache.new_key()).collect();
         cache.put(keys[0], opened(&disk, 0));
         for key in &keys[1..] {
@@ -162,7 +175,7 @@ mod tests {
     fn indexes_are_bounded() {
         let disk = Faulty::new();
         disk.create(Path::new("/f")).unwrap();
-        let cache = SegmentCache::default();
+        let cache = SegmentCache::new(SEGMENTS_MAX);
         let entries = u32::try_from(INDEX_BYTES_MAX / 8 / 3).unwrap();
         for _ in 0..5 {
             cache.put(cache.new_key(), opened(&disk, entries));

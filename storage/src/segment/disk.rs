@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::cache::SegmentCache;
+use super::file_limit::FileLimit;
 use crate::Error;
 use crate::files::suspect_segments::SuspectSegments;
 use crate::io::{DiskSpace, Io};
@@ -16,6 +17,7 @@ use crate::journal::Journal;
 pub(crate) struct Disk {
     pub(crate) io: Arc<dyn Io>,
     pub(crate) cache: Arc<SegmentCache>,
+    pub(crate) open_files: Arc<FileLimit>,
     pub(crate) free_space: Arc<FreeSpaceGuard>,
     /// Bytes read by recovery.
     pub(crate) recovered: Arc<AtomicU64>,

@@ -2,6 +2,7 @@
 //! kept in memory, and written next to a sealed segment in Kafka's format. Each 8-byte entry holds a batch's last
 //! offset, relative to the segment's base offset, and the batch's position.
 
+use parking_lot::RwLock;
 use tidegate_types::{BatchHeader, Offset};
 
 /// One entry: the batch at `position` ends with offset `base + relative`.
@@ -22,19 +23,19 @@ impl IndexEntry {
     pub const BYTES: usize = 8;
 }
 
-/// The index of one segment. One thread writes it, and any number read it without a lock.
+/// The index of one segment. One thread writes it, and any number read it.
 #[derive(Debug, Default)]
 pub struct OffsetIndex {
-    entries: boxcar::Vec<IndexEntry>,
+    entries: RwLock<Vec<IndexEntry>>,
 }
 
 impl OffsetIndex {
     pub(crate) fn push(&self, entry: IndexEntry) {
-        self.entries.push(entry);
+        self.entries.write().push(entry);
     }
 
     pub(crate) fn last(&self) -> Option<IndexEntry> {
-        self.len().checked_sub(1).and_then(|last| self.entries.get(last)).copied()
+        self.entries.read().last().copied()
     }
 
     /// Reads the bytes of an index file. `None` if offsets and positions do not ascend.
@@ -57,22 +58,18 @@ impl OffsetIndex {
     }
 
     pub(crate) fn into_entries(self) -> Vec<IndexEntry> {
-        self.entries.into_iter().collect()
+        self.entries.into_inner()
     }
 
     /// Returns a copy of the index with only the entries below `end`, an offset relative to the segment's base offset.
     pub(crate) fn before(&self, end: u64) -> Self {
-        let index = Self::default();
-        self.entries
-            .iter()
-            .map(|(_, entry)| *entry)
-            .take_while(|entry| u64::from(entry.relative) < end)
-            .for_each(|entry| index.push(entry));
-        index
+        let entries = self.entries.read();
+        let count = entries.partition_point(|entry| u64::from(entry.relative) < end);
+        Self { entries: RwLock::new(entries[..count].to_vec()) }
     }
 
     pub fn len(&self) -> usize {
-        self.entries.count()
+        self.entries.read().len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -97,23 +94,18 @@ impl OffsetIndex {
 
     /// Binary search for the last entry that satisfies `is_before`, which must be true for a prefix of the entries.
     fn last_while(&self, is_before: impl Fn(&IndexEntry) -> bool) -> Option<IndexEntry> {
-        let mut low = 0;
-        let mut high = self.entries.count();
-        while low < high {
-            let middle = low.midpoint(high);
-            // An entry that is still being written is treated as too late, which only makes the scan start earlier.
-            match self.entries.get(middle) {
-                Some(entry) if is_before(entry) => low = middle + 1,
-                _ => high = middle,
-            }
-        }
-        low.checked_sub(1).and_then(|last| self.entries.get(last)).copied()
+        let entries = self.entries.read();
+        entries[..entries.partition_point(is_before)].last().copied()
     }
 
     /// The bytes of the index file.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let entries = self.entries.iter().map(|(_, entry)| entry);
-        entries.flat_map(|entry| [entry.relative.to_be_bytes(), entry.position.to_be_bytes()]).flatten().collect()
+        let entries = self.entries.read();
+        entries
+            .iter()
+            .flat_map(|entry| [entry.relative.to_be_bytes(), entry.position.to_be_bytes()])
+            .flatten()
+            .collect()
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use arc_swap::ArcSwapOption;
 use tidegate_types::Offset;
 
+use self::active_file::ActiveFile;
 use self::arrivals::SharedArrivals;
 use self::cache::{CacheKey, OpenSegment};
 use self::disk::Disk;
@@ -16,10 +17,12 @@ use self::manifest::{IndexChecksums, ManifestEntry};
 use crate::Error;
 
 mod active;
+mod active_file;
 pub(crate) mod arrivals;
 pub(crate) mod batch_scan;
 pub(crate) mod cache;
 pub(crate) mod disk;
+pub(crate) mod file_limit;
 pub mod index;
 mod index_files;
 pub(crate) mod list;
@@ -55,7 +58,7 @@ pub(crate) struct Segment {
 
 #[derive(Debug)]
 enum Body {
-    Active(Arc<OpenSegment>),
+    Active(Arc<ActiveFile>),
     Sealed(Sealed),
 }
 
@@ -157,14 +160,23 @@ impl Segment {
         }
     }
 
-    pub(crate) fn is_sealed(&self) -> bool {
-        matches!(self.body, Body::Sealed(_))
+    /// Whether this is an active segment whose file the log's writer keeps open.
+    pub(crate) fn is_held_open(&self) -> bool {
+        matches!(&self.body, Body::Active(file) if file.is_held())
+    }
+
+    /// The offset index, unless it has to be read from the disk.
+    pub(crate) fn index_in_memory(&self) -> Option<Arc<index::OffsetIndex>> {
+        match &self.body {
+            Body::Active(file) => Some(Arc::clone(&file.index)),
+            Body::Sealed(_) => self.if_open().map(|opened| Arc::clone(&opened.index)),
+        }
     }
 
     /// Returns the file and its indexes if they are already open. Otherwise use [`Segment::open`], which may block.
     pub(crate) fn if_open(&self) -> Option<Arc<OpenSegment>> {
         match &self.body {
-            Body::Active(opened) => Some(Arc::clone(opened)),
+            Body::Active(file) => file.if_open(),
             Body::Sealed(sealed) => sealed.pinned.load_full().or_else(|| sealed.disk.cache.get(sealed.key)),
         }
     }
@@ -177,7 +189,10 @@ impl Segment {
         if let Some(opened) = self.if_open() {
             return Ok(opened);
         }
-        let Body::Sealed(sealed) = &self.body else { unreachable!("an active segment is at hand") };
+        let sealed = match &self.body {
+            Body::Active(file) => return file.open(&self.path, self.bytes()),
+            Body::Sealed(sealed) => sealed,
+        };
         let opened = self.open_by_name(sealed);
         if let Some(pinned) = sealed.pinned.load_full() {
             // The name may already belong to the file that replaces this one.
@@ -212,8 +227,9 @@ impl Segment {
 
 impl Drop for Segment {
     fn drop(&mut self) {
-        if let Body::Sealed(sealed) = &self.body {
-            sealed.disk.cache.clear(sealed.key);
+        match &self.body {
+            Body::Active(file) => file.leave_cache(),
+            Body::Sealed(sealed) => sealed.disk.cache.clear(sealed.key),
         }
     }
 }

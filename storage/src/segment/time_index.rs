@@ -4,6 +4,8 @@
 //!
 //! Timestamps of batches may be in any order. The largest timestamp so far only grows, so the index can be searched.
 
+use parking_lot::RwLock;
+
 /// A time index entry. It points to the first batch in the segment that has a record with `timestamp`. No earlier batch
 /// has a larger timestamp.
 ///
@@ -21,22 +23,22 @@ impl TimeEntry {
     pub const BYTES: usize = 12;
 }
 
-/// The time index of one segment. One thread writes it, and any number read it without a lock.
+/// The time index of one segment. One thread writes it, and any number read it.
 #[derive(Debug, Default)]
 pub struct TimeIndex {
-    entries: boxcar::Vec<TimeEntry>,
+    entries: RwLock<Vec<TimeEntry>>,
 }
 
 impl TimeIndex {
     /// Appends an entry if its timestamp is larger than the last entry's.
     pub(crate) fn push(&self, entry: TimeEntry) {
         if self.last().is_none_or(|last| last.timestamp < entry.timestamp) {
-            self.entries.push(entry);
+            self.entries.write().push(entry);
         }
     }
 
     pub(crate) fn last(&self) -> Option<TimeEntry> {
-        self.len().checked_sub(1).and_then(|last| self.entries.get(last)).copied()
+        self.entries.read().last().copied()
     }
 
     /// Reads the bytes of an index file. `None` if timestamps and offsets do not ascend.
@@ -51,28 +53,24 @@ impl TimeIndex {
                 return None;
             }
             last = Some(entry);
-            index.entries.push(entry);
+            index.entries.write().push(entry);
         }
         rest.is_empty().then_some(index)
     }
 
     pub(crate) fn into_entries(self) -> Vec<TimeEntry> {
-        self.entries.into_iter().collect()
+        self.entries.into_inner()
     }
 
     /// Returns a copy of the index with only the entries below `end`, an offset relative to the segment's base offset.
     pub(crate) fn before(&self, end: u64) -> Self {
-        let index = Self::default();
-        self.entries
-            .iter()
-            .map(|(_, entry)| *entry)
-            .take_while(|entry| u64::from(entry.relative) < end)
-            .for_each(|entry| index.push(entry));
-        index
+        let entries = self.entries.read();
+        let count = entries.partition_point(|entry| u64::from(entry.relative) < end);
+        Self { entries: RwLock::new(entries[..count].to_vec()) }
     }
 
     pub fn len(&self) -> usize {
-        self.entries.count()
+        self.entries.read().len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -92,17 +90,8 @@ impl TimeIndex {
 
     /// Binary search for the last entry that satisfies `holds`, which must be true for a prefix of the entries.
     fn last_where(&self, holds: impl Fn(&TimeEntry) -> bool) -> Option<TimeEntry> {
-        let mut low = 0;
-        let mut high = self.entries.count();
-        while low < high {
-            let middle = low.midpoint(high);
-            // An entry that is still being written is treated as too late, which only makes the search start earlier.
-            match self.entries.get(middle) {
-                Some(entry) if holds(entry) => low = middle + 1,
-                _ => high = middle,
-            }
-        }
-        low.checked_sub(1).and_then(|last| self.entries.get(last)).copied()
+        let entries = self.entries.read();
+        entries[..entries.partition_point(holds)].last().copied()
     }
 
     /// Encodes the `.timeindex` file. `closing`, the entry for the segment's largest timestamp, is appended if that
@@ -119,7 +108,7 @@ impl TimeIndex {
     /// The bytes of the index file.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.len() * TimeEntry::BYTES);
-        for (_, entry) in &self.entries {
+        for entry in self.entries.read().iter() {
             bytes.extend_from_slice(&entry.timestamp.to_be_bytes());
             bytes.extend_from_slice(&entry.relative.to_be_bytes());
         }

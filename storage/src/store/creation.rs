@@ -79,7 +79,9 @@ impl Store {
             }
             let path = directory.join(file_name(Offset::ZERO, "log"));
             let file = self.io.create(&path).map_err(Error::io("create", &path))?;
-            Ok(ActiveSegment::over(Offset::ZERO, path, file, config.index_interval_bytes))
+            let mut active = ActiveSegment::over(Offset::ZERO, path, file, config.index_interval_bytes);
+            active.close(&self.disk);
+            Ok(active)
         })?;
 
         let open = |(new, active): (&NewLog, ActiveSegment)| {

@@ -18,14 +18,14 @@
 //!        <topic>-<partition>.<hex>-stray/   of another topic with the same name; the operator decides
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{ClusterId, Moment, NodeId, Offset, TopicConfig, TopicId, TopicPartition};
+use tidegate_types::{ClusterId, Limits, Moment, NodeId, Offset, TopicConfig, TopicId, TopicPartition};
 use uuid::Uuid;
 
 use crate::Error;
@@ -44,6 +44,7 @@ use crate::log::recovery::{self, RecoveryReport};
 use crate::log::{LogConfig, PartitionLog};
 use crate::segment::cache::SegmentCache;
 use crate::segment::disk::{Disk, FreeSpaceGuard};
+use crate::segment::file_limit::FileLimit;
 use crate::segment::torn_tail::UNSYNCED_BYTES_MAX;
 
 pub(crate) mod creation;
@@ -111,8 +112,10 @@ impl Store {
         let log_starts = Arc::new(OffsetCheckpoint::open(Arc::clone(&io), root.join(LOG_START))?);
         let first_dirty = Arc::new(OffsetCheckpoint::open_or_reset(Arc::clone(&io), root.join(FIRST_DIRTY))?);
         let free_space = Arc::new(FreeSpaceGuard::new(Arc::clone(&io), root, 0));
-        let cache = Arc::new(SegmentCache::default());
-        let disk = Disk { io: Arc::clone(&io), cache, free_space, recovered: Arc::default(), suspects, journal };
+        let cache = Arc::new(SegmentCache::new(Limits::default().cached_files));
+        let open_files = FileLimit::new(usize::MAX);
+        let recovered = Arc::default();
+        let disk = Disk { io: Arc::clone(&io), cache, open_files, free_space, recovered, suspects, journal };
         let identity = Mutex::new(identity);
         Ok(Self {
             io,
@@ -135,6 +138,20 @@ impl Store {
     pub fn keeping_free(mut self, bytes: u64) -> Self {
         self.disk.free_space = Arc::new(FreeSpaceGuard::new(Arc::clone(&self.io), &self.root, bytes));
         self
+    }
+
+    /// Applies the limits on open segment files; see [`PartitionLog::keep_within_file_limit`]. Call this before any log
+    /// is opened.
+    #[must_use]
+    pub fn keeping_open(mut self, limits: &Limits) -> Self {
+        self.disk.open_files = FileLimit::new(limits.partition_files);
+        self.disk.cache = Arc::new(SegmentCache::new(limits.cached_files));
+        self
+    }
+
+    /// The number of logs that keep their active segment open.
+    pub fn open_files(&self) -> usize {
+        self.disk.open_files.used()
     }
 
     pub fn root(&self) -> &Path {
@@ -246,6 +263,9 @@ impl Store {
             recovery::open(&self.disk, &directory, LogConfig::from(config), unsynced_bytes_max, checkpoints, now)?;
         log.set_key(key);
         self.log_ends.insert(tp, log.ends());
+
+        // Half of the limit stays free for the logs that are written.
+        if self.open_files() < self.disk.open_files.max / 2 { log.keep_within_file_limit() } else { log.close_file() }?;
         report.lost_records = self.high_watermarks.get(tp).since(report.log_end);
         if report.lost_records > 0 {
             tracing::error!(partition = %tp, log_end = %report.log_end, records = report.lost_records, "records that were readable are lost");
@@ -374,6 +394,7 @@ impl Store {
     /// # Errors
     /// [`Error::Io`].
     pub fn forget(&self, gone: &[TopicPartition]) -> Result<(), Error> {
+        let gone = BTreeSet::from_iter(gone);
         self.retain_notes(|tp| !gone.contains(tp))
     }
 

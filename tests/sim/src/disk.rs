@@ -369,6 +369,10 @@ impl Io for Disk {
         self.files.room(path)
     }
 
+    fn open_files_max(&self) -> usize {
+        32
+    }
+
     fn boot_id(&self) -> Option<String> {
         self.files.boot_id()
     }

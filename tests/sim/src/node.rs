@@ -194,7 +194,7 @@ impl Process {
         let id = config.node_id;
         let plan = &world().plan;
         let store = Store::open(Arc::new(disk.clone()), Path::new(DATA_DIRECTORY), id, Uuid::new_v4())?;
-        let store = Arc::new(store.keeping_free(MIN_FREE_BYTES));
+        let store = Arc::new(store.keeping_free(MIN_FREE_BYTES).keeping_open(&config.limits));
         let kv = KvStore::with_engine(Box::new(disk.clone()), &store.metadata_path(), id, Uuid::new_v4())?;
         let clock = Arc::new(SteadyClock::new(Arc::new(ProcessClock { system: SystemClock::new(), initial_uptime })));
         let transport = WatchedTransport::new(Arc::new(Network(id)));

@@ -97,6 +97,8 @@ fn draw_broker_config(voters: u64) -> BrokerConfig {
         partition_in_flight_bytes: pick(&[256 << 10, 64 << 20]),
         partition_in_flight_requests: if is_scenario() { 4 } else { pick(&[4, 1_000]) },
         replication_bytes: pick(&[3 << 10, 96 << 10, 96 << 20]),
+        partition_files: if is_scenario() { 1_000 } else { pick(&[1, 6, 1_000, 1_000]) },
+        cached_files: if is_scenario() { 256 } else { pick(&[2, 256]) },
         ..Limits::default()
     };
     let cluster_config = [

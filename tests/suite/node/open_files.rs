@@ -1,55 +1,89 @@
-//! A node with a low limit on open files: partitions leave room for connections, and connections for partitions.
+//! A node with a low limit on open files serves more partitions than it can keep open, and leaves room for connections.
 
 use std::io::Write;
+use std::net::SocketAddr;
 
 use serde_json::json;
 use tidegate_tests::http::{self, Request, connect, read_answer};
 use tidegate_tests::process::Process;
 
-/// A node raises its limit of open files and reserves some for connections. A topic that needs this reserve is refused
-/// with `too-many-open-files` and nothing of it is created. The numbers of connections and partitions in `/v1/limits`
-/// fit at the same time.
+const PARTITIONS: u64 = 500;
+const FEW_FILES: &str = "ulimit -Sn 100; ulimit -Hn 400";
+
+fn create(address: SocketAddr, name: &str, partitions: u64) -> http::Answer {
+    Request::json("/v1/topics", json!({"name": name, "partitions": partitions}).to_string()).send(address).unwrap()
+}
+
+fn write_to_each_partition(address: SocketAddr) {
+    let records = Vec::from_iter((0..PARTITIONS).map(|partition| json!({"partition": partition, "value": partition})));
+    let response =
+        Request::json("/v1/topics/t/records", json!({"records": records}).to_string()).send(address).unwrap();
+    assert_eq!(response.status, 200, "{}", response.text());
+}
+
+/// The node is killed while the journal has records of more partitions than the next process can open at once.
 #[test]
-fn partitions_leave_room_for_connections() {
+fn partitions_outnumber_the_open_files() {
     let data = tempfile::tempdir().unwrap();
-    let few = "ulimit -Sn 100; ulimit -Hn 400";
-    let node = Process::start_after(few, data.path(), &[]).unwrap();
+    let node = Process::start_after("ulimit -n 4096", data.path(), &[]).unwrap();
+    assert_eq!(create(node.address(), "t", PARTITIONS).status, 201);
+    write_to_each_partition(node.address());
+    node.kill().unwrap();
+
+    let node = Process::start_after(FEW_FILES, data.path(), &[]).unwrap();
     let address = node.address();
     let limits = http::get(address, "/v1/limits").unwrap().json();
-    let connections = limits["connections"].as_u64().unwrap();
-    let partitions = limits["partitions"].as_u64().unwrap();
-    assert_eq!((connections, partitions), (132, 132), "400 files: 100 of its own, 18 each for responses and pushes");
-    let create = |name: &str, partitions: u64| {
-        let response = Request::json("/v1/topics", json!({"name": name, "partitions": partitions}).to_string())
-            .send(address)
-            .unwrap();
-        (response.status, response.json()["code"].as_str().unwrap_or_default().to_owned())
-    };
-    assert_eq!(create("most", partitions - 1).0, 201);
-    assert_eq!(create("more", 2), (503, "too-many-open-files".to_owned()));
-    assert_eq!(http::get(address, "/v1/topics/more").unwrap().status, 404);
-    assert_eq!(create("last", 1).0, 201);
-    let grow = Request::new("PATCH", "/v1/topics/last")
-        .header("content-type", "application/json")
-        .body(r#"{"partitions":2}"#)
-        .send(address)
-        .unwrap();
-    assert_eq!((grow.status, grow.code().as_str()), (503, "too-many-open-files"));
-    assert_eq!(http::get(address, "/v1/topics/last").unwrap().json()["partitions"].as_array().map(Vec::len), Some(1));
+    assert_eq!([&limits["connections"], &limits["partition_files"]], [132, 132], "of 400 files, 136 have other uses");
+    write_to_each_partition(address);
 
     let ask = String::from_utf8(Request::get("/livez").bytes(address)).unwrap().replace("connection: close\r\n", "");
-    let callers: Vec<_> = (0..connections)
-        .map(|_| {
-            let mut caller = connect(address).unwrap();
-            caller.write_all(ask.as_bytes()).unwrap();
-            assert_eq!(read_answer(&mut caller, false).unwrap().status, 200);
-            caller
-        })
-        .collect();
-    drop(callers);
+    let open_connection = |_| {
+        let mut caller = connect(address).unwrap();
+        caller.write_all(ask.as_bytes()).unwrap();
+        assert_eq!(read_answer(&mut caller, false).unwrap().status, 200);
+        caller
+    };
+    let _callers = Vec::from_iter((0..125).map(open_connection));
+
+    for partition in 0..PARTITIONS {
+        let page = http::get(address, &format!("/v1/topics/t/partitions/{partition}/records?offset=0")).unwrap().json();
+        let values = page["records"].as_array().map(|records| Vec::from_iter(records.iter().map(|it| &it["value"])));
+        assert_eq!(json!(values), json!([partition, partition]), "{page}");
+    }
+}
+
+/// A topic that would exceed `limit.partitions` is rejected, and nothing of it is created.
+#[test]
+fn the_number_of_partitions_is_limited() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Process::start_with(data.path(), &["--set", "limit.partitions=10"]).unwrap();
+    let address = node.address();
+    assert_eq!(create(address, "most", 9).status, 201);
+
+    let refused = create(address, "more", 2);
+    assert_eq!((refused.status, refused.code().as_str()), (409, "too-many-partitions"));
+    assert_eq!(http::get(address, "/v1/topics/more").unwrap().status, 404);
+    assert_eq!(create(address, "last", 1).status, 201);
+
+    let grow = Request::new("PATCH", "/v1/topics/last").header("content-type", "application/json");
+    assert_eq!(grow.body(r#"{"partitions":2}"#).send(address).unwrap().code(), "too-many-partitions");
+    assert_eq!(http::get(address, "/v1/topics/last").unwrap().json()["partitions"].as_array().map(Vec::len), Some(1));
     node.kill().unwrap();
+
     // Existing partitions are opened even if they exceed the limit.
-    let node = Process::start_after("ulimit -n 300", data.path(), &[]).unwrap();
+    let node = Process::start_with(data.path(), &["--set", "limit.partitions=5"]).unwrap();
     let topic = http::get(node.address(), "/v1/topics/most").unwrap().json();
     assert!(topic["partitions"].as_array().unwrap().iter().all(|partition| partition["latest_offset"] == 0));
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn idle_partitions_close_their_files() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Process::start_after(FEW_FILES, data.path(), &[]).unwrap();
+    assert_eq!(create(node.address(), "t", PARTITIONS).status, 201);
+    write_to_each_partition(node.address());
+
+    http::await_metric(node.address(), "tidegate_partition_files_open", 132).unwrap();
+    http::await_metric(node.address(), "tidegate_partition_files_open", 66).unwrap();
 }

@@ -140,10 +140,9 @@ pub enum Error {
         /// The resource whose limit was reached.
         what: &'static str,
     },
-    /// Creating the partitions would leave a node with too few file descriptors for connections; nothing was created.
+    /// Creating the partitions would exceed a node's limit; nothing was created.
     #[error(
-        "node {node} has {have} partitions and allows at most {most}, to keep file descriptors free for connections; \
-         use fewer partitions, or raise the node's open file limit (and limit.partitions, if it is set)"
+        "node {node} has {have} partitions and allows at most {most}; use fewer partitions, or raise limit.partitions"
     )]
     TooManyPartitions {
         node: NodeId,
@@ -250,7 +249,10 @@ pub enum Error {
 
 impl From<tidegate_storage::Error> for Error {
     fn from(error: tidegate_storage::Error) -> Self {
-        Self::Storage(Arc::new(error))
+        match error {
+            tidegate_storage::Error::Closed => Self::LeaderUnavailable,
+            error => Self::Storage(Arc::new(error)),
+        }
     }
 }
 
@@ -290,7 +292,7 @@ impl Error {
             Self::OffsetMismatch { .. } => ErrorCode::OffsetMismatch,
             Self::UnknownProducerId(_) => ErrorCode::UnknownProducerId,
             Self::Overloaded { .. } => ErrorCode::Overloaded,
-            Self::TooManyPartitions { .. } => ErrorCode::TooManyOpenFiles,
+            Self::TooManyPartitions { .. } => ErrorCode::TooManyPartitions,
             Self::NotLeader { .. } => ErrorCode::NotLeader,
             Self::LeaderUnavailable | Self::NoController | Self::PartitionsAdded => ErrorCode::LeaderUnavailable,
             Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,

@@ -91,7 +91,7 @@ impl Partition {
     /// ignored.
     pub(crate) async fn set_role(self: &Arc<Self>, assignment: Assignment) {
         // A partition that was closed needs no role.
-        let _ = self.mailbox.send(Message::Assign(assignment.clone())).await;
+        let _ = self.mailbox.send(Message::Assign(assignment.clone().into())).await;
         self.follow(&assignment);
     }
 
@@ -100,7 +100,7 @@ impl Partition {
     /// new leader.
     pub(crate) async fn retire(&self, last: Assignment) {
         // A partition that was closed needs no role.
-        let _ = self.mailbox.send(Message::Assign(last)).await;
+        let _ = self.mailbox.send(Message::Assign(last.into())).await;
     }
 
     /// After a reassignment removes this replica, waits until the replica has [handed over](super::hand_over) its
@@ -500,14 +500,14 @@ impl Follower {
     async fn follow_offsets(&self, log_start: Offset, high_watermark: Offset) -> Result<(), FollowError> {
         let partition = self.partition()?;
         let progress = ReplicaProgress::Leader { epoch: self.epoch, log_start, high_watermark };
-        self.tell(Message::Replica(progress)).await?;
+        self.tell(Message::Replica(progress.into())).await?;
         if log_start > partition.reader.log_start() {
             let context = &partition.context;
             let trims =
                 if partition.is_out_of_sync() { context.limits.of(LimitKind::Trims) } else { &context.urgent_trims };
             let permits = Box::pin(partition.trim_permits(trims, Instant::now() + TRIM_WAIT)).await?;
             partition.trim(log_start.get(), permits).await?;
-            self.tell(Message::Replica(progress)).await?;
+            self.tell(Message::Replica(progress.into())).await?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, Offset};
 use tokio::time::timeout;
 
+use crate::limits::LimitKind;
 use crate::partition::mailbox::Message;
 use crate::partition::role::{FollowerReport, OnlineNode, ReplicaProgress, RoleChange};
 use crate::partition::{Partition, PartitionOffsets};
@@ -48,7 +49,7 @@ impl Partition {
                 let is_full = problem == Some(FollowerProblem::DiskFull);
                 let report = FollowerReport { ends, log_start: known.log_start, is_full, added_by };
                 let progress = ReplicaProgress::Follower { epoch, follower, report };
-                if self.mailbox.send(Message::Replica(progress)).await.is_err() {
+                if self.mailbox.send(Message::Replica(progress.into())).await.is_err() {
                     return Some(ReplicaResponse::NotLeading);
                 }
                 if report.is_full {
@@ -176,18 +177,23 @@ impl Partition {
                 .await?
                 .map(|(bytes, next)| (BodyPart::Bytes(bytes), next)));
         }
+        let range = ReadRange::uncommitted(from, end, FETCH_BYTES_MAX);
+        let copy = async || Ok(find(&self.reader, range).await?.map(|(bytes, next)| (BodyPart::Bytes(bytes), next)));
         if from >= end || self.reader.bytes_from(from) < FILE_BYTES_MIN {
-            return Ok(find(&self.reader, ReadRange::uncommitted(from, end, FETCH_BYTES_MAX))
-                .await?
-                .map(|(bytes, next)| (BodyPart::Bytes(bytes), next)));
+            return copy().await;
         }
 
         // Files are read later, while they are sent. A truncation may shorten them before, but never puts other batches
         // into them.
-        let range = ReadRange::uncommitted(from, end, FETCH_BYTES_MAX);
-        let Some((ranges, next)) = find::<FileRanges>(&self.reader, range).await? else {
+        let Some((mut ranges, next)) = find::<FileRanges>(&self.reader, range).await? else {
             return Ok(None);
         };
+        // All followers together get the same part of the limit as one user.
+        if ranges.count_files(&self.context.limits.of(LimitKind::ResponseFiles).class_limit(0)).is_err() {
+            drop(ranges);
+            return copy().await;
+        }
+
         // A read that fails while the response is sent would end the calls of all partitions.
         ranges.load().await.map_err(|error| Error::Internal(format!("stored batches cannot be read: {error}")))?;
         Ok(Some((BodyPart::Files(ranges), next)))

@@ -79,8 +79,8 @@ fn text(style: OutputStyle, checks: &[Check]) -> String {
     styled_table(style, &["CHECK", "RESULT", "DETAILS"], checks.iter().map(row))
 }
 
-/// Checks the hard limit on open files, because a node needs a file descriptor for each partition and each connection.
-/// The soft limit does not matter, since a node raises it to the hard limit.
+/// Checks the hard limit on open files, because a node needs a file descriptor for each busy partition and each
+/// connection. The soft limit does not matter, since a node raises it to the hard limit.
 fn file_handles() -> Check {
     const WANTED: u64 = 10_000;
     const CHECK: &str = "file handles";

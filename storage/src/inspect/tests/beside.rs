@@ -29,6 +29,9 @@ impl Io for Busy {
         }
         self.disk.open(path)
     }
+    fn open_files_max(&self) -> usize {
+        self.disk.open_files_max()
+    }
     fn create_dir_all(&self, path: &Path) -> std::io::Result<()> {
         self.disk.create_dir_all(path)
     }

@@ -146,6 +146,11 @@ impl Io for Faulty {
         state.change_tree(Operation::Remove, tree::Change::Remove(entry))
     }
 
+    /// The limit is not enforced. It is low, so that a replay of the journal takes several passes.
+    fn open_files_max(&self) -> usize {
+        4
+    }
+
     fn boot_id(&self) -> Option<String> {
         Some(format!("boot {}", self.state().boot))
     }

@@ -24,6 +24,7 @@ mod creation;
 mod detached;
 mod journal;
 mod located;
+mod open_files;
 mod prepared;
 mod producers;
 mod repair;

@@ -143,7 +143,7 @@ async fn a_node_joins_again_if_its_admission_was_not_committed() {
     restart(controller);
 }
 
-/// The new node can open only four partitions.
+/// The new node allows only four partitions.
 async fn placement_knows_what_each_node_can_open() {
     world().machine(SPARE).state.lock().configure = |config| config.limits.partitions = 4;
     restart(SPARE);
@@ -165,7 +165,7 @@ async fn placement_knows_what_each_node_can_open() {
         })
     };
     let refused = create(5, 4).await.unwrap_err();
-    assert_eq!(refused.code(), Some(ErrorCode::TooManyOpenFiles));
+    assert_eq!(refused.code(), Some(ErrorCode::TooManyPartitions));
     assert!(refused.to_string().contains("node 4 has 0"), "{refused}");
 
     let topic = create(12, 2).await.unwrap();

@@ -88,8 +88,11 @@ limits_response! {
     produce_timeout_ms = |limits: &Limits| limits.produce_timeout_ms, 120_000;
     /// Maximum number of open connections.
     connections = |limits: &Limits| limits.connections, 20_000;
-    /// Maximum number of partitions on the node, in all topics together. Each partition needs an open file.
-    partitions = |limits: &Limits| limits.partitions, 487_520;
+    /// Maximum number of partitions on the node, in all topics together.
+    partitions = |limits: &Limits| limits.partitions, 100_000;
+    /// Maximum number of partitions that keep a file open. Each write to a further partition opens and syncs its file,
+    /// which is slower. Idle partitions close their files when the limit is near.
+    partition_files = |limits: &Limits| limits.partition_files, 200_000;
     /// Maximum number of older log segment files that can be kept open for sending fetch responses.
     response_files = |limits: &Limits| limits.response_files, 8_192;
     /// Maximum number of connections that the node opens to push queue records to webhook endpoints.
