@@ -145,6 +145,11 @@ faults/crash: node ## Run random operations on a simulated faulty disk (SEED=n i
 bench/node: benches ## Compare a node with the HTTP and disk baselines, and update docs/BENCHMARKS.md (ARGS="--seconds 1 --only json-1"; TMPDIR=/dev/shm leaves the disk out)
 	@exec $(BIN)/bench $(or $(ARGS),--write docs/BENCHMARKS.md)
 
+bench/suites: node ## Run the suites, and write docs/BENCHMARKS.md once all have results (BASELINE=path ARGS="write --rounds 1 --scale 0.05", or --help)
+	@.ci/setup kafka
+	@$(CARGO) build $(LOCAL) --config 'profile.local.package.tidegate-machines.opt-level=3' --bin bench
+	@exec tests/benches/run $(BIN) $(ARGS) --results $(TARGET)/bench $(if $(BASELINE),--baseline $(BASELINE))
+
 bench/kafka: benches ## Download Kafka and compare Tidegate with it (ARGS="one-node many-partitions three-nodes groups" ROUNDS=3)
 	@.ci/setup kafka
 	@exec tests/benches/scripts/kafka.py $(BIN) $(ARGS)

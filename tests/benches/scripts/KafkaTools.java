@@ -1,10 +1,16 @@
+import java.time.Duration;
 import java.time.Instant;
 import java.util.*;
 import java.util.concurrent.*;
 import org.apache.kafka.clients.admin.*;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.TopicExistsException;
+import org.apache.kafka.common.serialization.StringDeserializer;
+import org.apache.kafka.common.serialization.StringSerializer;
 import org.apache.kafka.tools.*;
 
 /** Runs one of Kafka's tools for each line of its input, so that all runs share a warm JVM. */
@@ -36,8 +42,15 @@ public class KafkaTools {
                 execute.setAccessible(true);
                 execute.invoke(null, (Object) arguments);
             }
+            case "count" -> System.out.println(count(arguments[0], arguments[1], Integer.parseInt(arguments[2])));
+            case "sample" -> sample(arguments[0], arguments[1], Integer.parseInt(arguments[2]));
             default -> {
                 var topic = new NewTopic(arguments[1], Integer.parseInt(arguments[2]), Short.parseShort(arguments[3]));
+                var configs = new HashMap<String, String>();
+                for (var pair : Arrays.copyOfRange(arguments, 4, arguments.length)) {
+                    configs.put(pair.split("=")[0], pair.split("=")[1]);
+                }
+                topic.configs(configs);
                 try (var admin = Admin.create(Map.<String, Object>of("bootstrap.servers", arguments[0]))) {
                     if (name.equals("create")) create(admin, topic);
                     else admin.deleteTopics(List.of(topic.name())).all().get();
@@ -55,6 +68,49 @@ public class KafkaTools {
 
         repeat(() -> admin.createTopics(List.of(topic)).all().get());
         repeat(() -> admin.listOffsets(ends).all().get());
+    }
+
+    /** Waits until each partition answers, and returns the sum of their end offsets. */
+    static long count(String address, String topic, int partitions) throws Exception {
+        var offsets = new HashMap<TopicPartition, ListOffsetsResult.ListOffsetsResultInfo>();
+        try (var admin = Admin.create(Map.<String, Object>of("bootstrap.servers", address))) {
+            for (int first = 0; first < partitions; first += 1000) {
+                var ends = new HashMap<TopicPartition, OffsetSpec>();
+                for (int partition = first; partition < Math.min(first + 1000, partitions); partition++) {
+                    ends.put(new TopicPartition(topic, partition), OffsetSpec.latest());
+                }
+                repeat(() -> {
+                    offsets.putAll(admin.listOffsets(ends).all().get());
+                    return null;
+                });
+            }
+        }
+        return offsets.values().stream().mapToLong(end -> end.offset()).sum();
+    }
+
+    /** Writes a record to every 100th partition of an empty topic, and fails unless it reads all of them back. */
+    static void sample(String address, String topic, int partitions) throws Exception {
+        Map<String, Object> configs = Map.of("bootstrap.servers", address);
+        var missing = new HashMap<TopicPartition, String>();
+        try (var producer = new KafkaProducer<>(configs, new StringSerializer(), new StringSerializer())) {
+            for (int partition = 0; partition < partitions; partition += 100) {
+                var value = topic + "/" + partition;
+                producer.send(new ProducerRecord<String, String>(topic, partition, null, value)).get();
+                missing.put(new TopicPartition(topic, partition), value);
+            }
+        }
+
+        try (var consumer = new KafkaConsumer<>(configs, new StringDeserializer(), new StringDeserializer())) {
+            consumer.assign(List.copyOf(missing.keySet()));
+            for (var partition : missing.keySet()) consumer.seek(partition, 0L);
+            var deadline = Instant.now().plusSeconds(60);
+            while (!missing.isEmpty()) {
+                if (Instant.now().isAfter(deadline)) throw new IllegalStateException("not read: " + missing.keySet());
+                for (var found : consumer.poll(Duration.ofMillis(100))) {
+                    missing.remove(new TopicPartition(topic, found.partition()), found.value());
+                }
+            }
+        }
     }
 
     static void repeat(Callable<?> call) throws Exception {

@@ -132,7 +132,7 @@ def compare(clients, ours, brokers):
     return rounds
 
 
-with contextlib.ExitStack() as stack:
+def main(stack):
     node = Node(stack, sys.argv[1])
     for topic in ("input", "output", "plain"):
         node.call("PUT", f"/v1/topics/{topic}", {"partitions": 2})
@@ -153,3 +153,8 @@ with contextlib.ExitStack() as stack:
         ratio = median(one.p50_seconds / other.p50_seconds for one, other in zip(rounds[server], rounds[produce]))
         print(f"{server.name}: one client's p50 is {ratio:.2f} times the p50 of a plain produce.")
         print(f"{server.name}: {server.not_visible:,} commits were answered before they were visible.")
+
+
+if __name__ == "__main__":
+    with contextlib.ExitStack() as servers:
+        main(servers)

@@ -192,4 +192,5 @@ def main():
     sys.exit(1 if good_letters else 0)
 
 
-main()
+if __name__ == "__main__":
+    main()

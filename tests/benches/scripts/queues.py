@@ -160,4 +160,5 @@ def main():
             compare(contenders.all(), case, batch, options.rounds, JVM_WARM_UP_SECONDS / (3 if number else 1))
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -36,10 +36,8 @@ def start(stack, command):
     return child
 
 
-def start_kafka(stack, nodes, port, setting=""):
-    """Starts brokers on the ports after `port`, and returns their process ids."""
-    pids = []
-    folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+def format_kafka(folder, nodes, port, setting):
+    """Prepares brokers for the ports after `port`, and yields their configuration files."""
     voters = ",".join(f"{node}@127.0.0.1:{port + 10 + node}" for node in range(1, nodes + 1))
     for node in range(1, nodes + 1):
         properties = folder / f"{node}.properties"
@@ -64,6 +62,14 @@ def start_kafka(stack, nodes, port, setting=""):
         """)
         storage_tool = java("kafka.tools.StorageTool", "format", "-t", "AAAAAAAAAAAAAAAAAAAAAg", "-c", properties)
         subprocess.run(storage_tool, check=True, capture_output=True)
+        yield properties
+
+
+def start_kafka(stack, nodes, port, setting=""):
+    """Starts brokers on the ports after `port`, and returns their process ids."""
+    pids = []
+    folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+    for properties in format_kafka(folder, nodes, port, setting):
         broker = start(stack, java("kafka.Kafka", properties))
         # The last broker would wait minutes for a quorum.
         stack.callback(broker.kill)

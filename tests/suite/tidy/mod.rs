@@ -4,6 +4,7 @@
 //! Each rule is a function from sources to complaints. Its test first applies it to wrong sources, which shows that it
 //! can fail. `UPDATE=1` updates `ratchet.txt`.
 
+mod benchmarks;
 mod crates;
 mod imports;
 mod layers;

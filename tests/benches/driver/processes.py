@@ -1,0 +1,48 @@
+"""Starts, measures and ends child processes."""
+
+import contextlib
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+
+def spawn(stack, command, **arguments):
+    """Starts a process in a group of its own. `stack` kills the group, which includes the children of the process."""
+    child = subprocess.Popen(list(map(str, command)), start_new_session=True, text=True, **arguments)
+    stack.callback(kill, child)
+    return child
+
+
+def kill(child):
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(child.pid, signal.SIGKILL)
+    child.wait()
+    # The data can be removed only after the children have stopped writing.
+    deadline = time.monotonic() + 3
+    with contextlib.suppress(ProcessLookupError):
+        while time.monotonic() < deadline:
+            os.killpg(child.pid, 0)
+            time.sleep(0.05)
+
+
+def output(*command, **arguments):
+    """Runs a command and returns what it printed. Exits if the command fails."""
+    with contextlib.ExitStack() as stack:
+        child = spawn(stack, command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, **arguments)
+        printed, errors = child.communicate()
+    if child.returncode:
+        sys.exit(f"`{Path(command[0]).name} {command[1]}` failed: {(errors or printed).strip()[-2000:]}")
+    return printed
+
+
+def cpu_seconds(pids):
+    # Linux's CPU clock of a process. The ticks in /proc are too coarse for a short round.
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
+def resident_kib(pids):
+    return sum(int(re.search(r"VmRSS:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) for pid in pids)

@@ -1,0 +1,155 @@
+"""The servers that are compared. They listen on loopback, keep their data in a temporary folder, and end with the
+`ExitStack` that they are given."""
+
+import contextlib
+import http.client
+import json
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from servers import PORT, format_kafka, java
+
+from .processes import output, spawn
+
+START_SECONDS = 600
+# Without retention, no segment is deleted during a round.
+KEEP_ALL = {"retention.bytes": -1, "segment.bytes": 1 << 30}
+KEEP_LITTLE = {"retention.bytes": 256 << 20, "segment.bytes": 256 << 20}
+
+
+def pairs(configs):
+    return [f"{name}={value}" for name, value in configs.items()]
+
+
+class Side:
+    """A cluster. `address` is for Kafka's clients, and `pids` are the processes of its nodes."""
+
+    def __init__(self, stack, name, nodes, ports):
+        # Otherwise the benchmark could measure a server that it has not started.
+        for port in filter(is_listening, ports):
+            sys.exit(f"port {port} is in use; set PORT to choose other ports")
+        self.name = name
+        self.nodes = nodes
+        self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        self.log = self.folder / "output"
+        self.running = stack.enter_context(contextlib.ExitStack())
+        self.children = []
+
+    def launch(self, command, **arguments):
+        with self.log.open("a") as log:
+            streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
+            self.children.append(spawn(self.running, command, cwd=self.folder, **streams, **arguments))
+
+    def wait_until(self, is_ready):
+        deadline = time.monotonic() + START_SECONDS
+        while not is_ready():
+            if time.monotonic() > deadline or any(child.poll() is not None for child in self.children):
+                sys.exit(f"{self.name} did not start:\n{self.log.read_text(errors='replace')[-2000:]}")
+            time.sleep(0.02)
+
+    def stop(self):
+        """Shuts the nodes down cleanly, and keeps their data for `start`."""
+        for child in self.children:
+            child.terminate()
+        while self.children:
+            self.children.pop().wait()
+        self.running.close()
+
+
+def is_listening(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+class Tidegate(Side):
+    # Both sides check retention at the same interval, and neither delays a group's first rebalance.
+    SETTINGS = {"TIDEGATE_LOG_RETENTION_CHECK_INTERVAL_MS": "5000", "TIDEGATE_GROUP_INITIAL_REBALANCE_DELAY_MS": "0"}
+
+    def __init__(self, stack, program, nodes=1, name="Tidegate", port=PORT, open_files=None, settings=None):
+        super().__init__(stack, name, nodes, [port, port + 20])
+        self.program = program
+        self.port = port
+        self.address = f"127.0.0.1:{port + 20}"
+        self.limit = ["sh", "-c", f'ulimit -n {open_files} && exec "$@"', "sh"] if open_files else []
+        self.environment = os.environ | (self.SETTINGS if settings is None else settings)
+        self.start()
+
+    def start(self):
+        if self.nodes == 1:
+            arguments = ["serve", "--listen", f"127.0.0.1:{self.port}", "--kafka-listen", self.address]
+        else:
+            arguments = ["dev", "--nodes", self.nodes, "--port", self.port]
+        self.launch([*self.limit, self.program, *arguments, "--data-dir", self.folder / "data"], env=self.environment)
+        self.process = self.children[0]
+        self.wait_until(self.is_ready)
+        self.pids = [self.process.pid]
+        if self.nodes > 1:
+            self.command("cluster", "health", "--exit-when-healthy", "--timeout", "60s")
+            self.pids = [int(path.read_text()) for path in self.folder.glob("data/*/pid")]
+
+    def is_ready(self):
+        try:
+            return all(self.call("GET", "/readyz", node=node) is not None for node in range(1, self.nodes + 1))
+        except OSError:
+            return False
+
+    def call(self, method, path, body=None, node=1):
+        """Returns the body of a successful response."""
+        connection = http.client.HTTPConnection("127.0.0.1", self.port + node - 1, timeout=60)
+        with contextlib.closing(connection):
+            connection.request(method, path, body and json.dumps(body), {"Content-Type": "application/json"})
+            response = connection.getresponse()
+            if response.status >= 300:
+                raise OSError(f"{method} {path}: {response.read()}")
+            return response.read()
+
+    def url(self, node=1):
+        return f"http://127.0.0.1:{self.port + node - 1}"
+
+    def command(self, *arguments):
+        return output(self.program, *arguments, "--server", self.url())
+
+    @staticmethod
+    def durability(is_synced):
+        return {"durability": "fsync" if is_synced else "replicated"}
+
+    def create(self, tools, topic, partitions, configs):
+        """Creates a topic with a replica on each node, and waits until each partition answers."""
+        flags = [word for pair in pairs(configs) for word in ("-c", pair)]
+        self.command("topic", "create", topic, "-p", partitions, "-r", self.nodes, *flags)
+        tools.count(self, topic, partitions)
+
+
+class Kafka(Side):
+    SETTINGS = "group.initial.rebalance.delay.ms=0\nauto.create.topics.enable=false\n"
+    # Syncs every topic, including those with offsets, transactions and share group state.
+    SYNC_ALL = "log.flush.interval.messages=1\n"
+
+    def __init__(self, stack, nodes=1, name="Kafka", port=PORT + 100, settings="", heap="1g", open_files=None):
+        super().__init__(stack, name, nodes, [port + 1])
+        self.port = port
+        self.address = f"127.0.0.1:{port + 1}"
+        self.heap = heap
+        # If the hard limit cannot be raised, the broker runs with the limit that it inherits.
+        self.limit = ["sh", "-c", f'ulimit -n {open_files} 2>/dev/null; exec "$@"', "sh"] if open_files else []
+        self.files = list(format_kafka(self.folder, nodes, port, self.SETTINGS + settings))
+        self.start()
+
+    def start(self):
+        for file in self.files:
+            self.launch([*self.limit, *java(f"-Xmx{self.heap}", "kafka.Kafka", file)])
+        self.pids = [child.pid for child in self.children]
+        self.wait_until(lambda: all(is_listening(self.port + node) for node in range(1, self.nodes + 1)))
+
+    @staticmethod
+    def durability(is_synced):
+        return {"flush.messages": 1} if is_synced else {}
+
+    def create(self, tools, topic, partitions, configs):
+        """Creates a topic with a replica on each node, and waits until each partition answers."""
+        tools.ask("create", self.address, topic, partitions, self.nodes, *pairs(configs))
