@@ -727,6 +727,7 @@ class LimitsResponse(TypedDict):
     batch_bytes_default: int
     body_bytes: int
     body_idle_timeout_ms: int
+    cached_files: int
     connections: int
     head_bytes: int
     head_timeout_ms: int

@@ -1107,6 +1107,8 @@ export type LimitsResponse = {
   body_bytes: number;
   /** Maximum time without data in a request body, in ms. */
   body_idle_timeout_ms: number;
+  /** Maximum number of other log segment files that stay open after they were read. */
+  cached_files: number;
   /** Maximum number of open connections. */
   connections: number;
   /** Maximum size of the request line and headers in bytes. */

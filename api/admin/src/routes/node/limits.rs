@@ -93,6 +93,8 @@ limits_response! {
     /// Maximum number of partitions that keep a file open. Each write to a further partition opens and syncs its file,
     /// which is slower. Idle partitions close their files when the limit is near.
     partition_files = |limits: &Limits| limits.partition_files, 200_000;
+    /// Maximum number of other log segment files that stay open after they were read.
+    cached_files = |limits: &Limits| limits.cached_files, 256;
     /// Maximum number of older log segment files that can be kept open for sending fetch responses.
     response_files = |limits: &Limits| limits.response_files, 8_192;
     /// Maximum number of connections that the node opens to push queue records to webhook endpoints.
