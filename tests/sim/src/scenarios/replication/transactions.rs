@@ -125,7 +125,12 @@ async fn a_commit_does_not_end_at_a_replaced_leader() {
     assert_eq!(markers(C), 0);
 
     heal();
-    pending.await.unwrap().unwrap();
+    // The commit may have stopped waiting for its markers, in which case its response says so.
+    let is_visible = pending.await.unwrap().unwrap().is_visible;
+    let deadline = tokio::time::Instant::now() + LONG;
+    while !is_visible && committed().await == ["a"] && tokio::time::Instant::now() < deadline {
+        sleep(A_WHILE / 10).await;
+    }
     assert_eq!(committed().await, ["a", "b"]);
 }
 
