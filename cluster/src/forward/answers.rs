@@ -124,8 +124,10 @@ impl OwnPartitions {
         high_watermark: Offset,
     ) -> Result<LogState, Error> {
         let partition = self.get(of)?;
+        let known = Position { generation, log_start, high_watermark };
         let has_news = |now: &PartitionOffsets| {
-            !is_of(now, generation) || now.high_watermark > high_watermark || partition.reader().log_start() > log_start
+            let position = Position::of(now, partition.reader().log_start());
+            !now.is_serving() || position.is_ahead_of(known)
         };
         let is_closed = matches!(timeout(WATCH_WAIT, partition.watch().wait_for(has_news)).await, Ok(Err(_)));
 
@@ -327,5 +329,54 @@ pub(super) fn state_of(partition: &Partition) -> LogState {
         size_bytes: partition.reader().size_bytes(),
         repairs: offsets.repairs,
         epochs,
+    }
+}
+
+/// The part of a log's state whose changes end a long poll.
+#[derive(Debug, Clone, Copy)]
+struct Position {
+    generation: Generation,
+    log_start: Offset,
+    high_watermark: Offset,
+}
+
+impl Position {
+    fn of(offsets: &PartitionOffsets, log_start: Offset) -> Self {
+        let epoch = offsets.role.epoch().unwrap_or(LeaderEpoch::ZERO);
+        Self {
+            generation: Generation { epoch, repairs: offsets.repairs },
+            log_start,
+            high_watermark: offsets.high_watermark,
+        }
+    }
+
+    /// Whether a reader that knows `known` would learn something from this position. A replica that was elected again
+    /// may still lead in an earlier epoch than the reader knows, because its role changes only between disk operations.
+    /// The reader would ignore that state and ask again immediately.
+    fn is_ahead_of(self, known: Self) -> bool {
+        let has_moved = self.high_watermark > known.high_watermark || self.log_start > known.log_start;
+        self.generation > known.generation || (self.generation == known.generation && has_moved)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_poll_ends_only_when_the_leader_is_ahead() {
+        let position = |(epoch, repairs, log_start, high_watermark)| Position {
+            generation: Generation { epoch: LeaderEpoch::new(epoch), repairs },
+            log_start: Offset::new(log_start).unwrap(),
+            high_watermark: Offset::new(high_watermark).unwrap(),
+        };
+        let known = position((5, 1, 10, 20));
+
+        for ahead in [(5, 1, 10, 21), (5, 1, 11, 20), (5, 2, 0, 0), (6, 0, 0, 0)] {
+            assert!(position(ahead).is_ahead_of(known), "{ahead:?}");
+        }
+        for behind in [(5, 1, 10, 20), (5, 1, 9, 19), (5, 0, 10, 20), (4, 1, 10, 20), (4, 2, 11, 21)] {
+            assert!(!position(behind).is_ahead_of(known), "{behind:?}");
+        }
     }
 }
