@@ -479,9 +479,17 @@ mod tests {
         let mut sender = Sender::new();
         let mut record = Request { backoff: 4 * IDLE_TIME, ..new_record() };
         sender.send(&mut record, ResponseKind::Invalid { retry_after: None });
-        assert_eq!(sender.flow.failing_since(PAUSE_MAX, sender.now), None);
-
         sender.flow.expire(sender.now + record.backoff);
+        assert!(sender.flow.failures.is_some());
+    }
+
+    #[test]
+    fn a_single_failure_lasts_until_its_backoff_ends() {
+        let mut sender = Sender::new();
+        let mut record = Request { backoff: 2 * PAUSE_MAX, ..new_record() };
+        sender.send(&mut record, ResponseKind::Invalid { retry_after: None });
+
+        assert_eq!(sender.flow.failing_since(PAUSE_MAX, sender.now), None);
         assert_eq!(sender.flow.failing_since(PAUSE_MAX, sender.now + PAUSE_MAX), Some(record.started));
     }
 

@@ -409,6 +409,13 @@ mod tests {
         assert_eq!(odd.max_batch_bytes, BATCH_BYTES_DEFAULT);
     }
 
+    #[test]
+    fn no_batch_is_larger_than_a_node_stores() {
+        let config = json!({"max.message.bytes": {"value": "104857600", "source": "topic"}});
+        let route = TopicRoute::new(&"t".into(), &described(&[None], &config), &cluster(&[]), &[], None);
+        assert_eq!(route.max_batch_bytes, BATCH_BYTES_MAX);
+    }
+
     /// A request is redirected only if it certainly had no effect.
     #[test]
     fn reactions() {

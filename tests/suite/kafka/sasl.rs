@@ -14,6 +14,7 @@ use ring::{digest, hmac, pbkdf2};
 use serde_json::{Value, json};
 use tidegate_tests::guarded::Guarded;
 use tidegate_tests::kafka::Client;
+use tidegate_tests::usage::resident_mib;
 
 use crate::backup::accounts::Vault;
 use crate::security::audited;
@@ -241,6 +242,31 @@ fn the_old_handshake_logs_in() {
         scram.log_in(&mut client, 0, "alice", password);
         assert_eq!(is_served(&mut client), password == PASSWORD, "{}", scram.name);
     }
+}
+
+/// A request's frame no longer counts against a memory limit once it is answered, so a pending login must not keep it.
+#[test]
+fn the_old_handshake_does_not_keep_its_frame() {
+    // The header has the API key, the version, the correlation id, and a client id of two bytes.
+    let header = [17, 0, 0, 1, 2].map(i16::to_be_bytes).concat();
+    let mut frame = [&header[..], b"id\0\x05PLAIN"].concat();
+    frame.resize(8 << 20, 1);
+
+    let node = start();
+    let begin_login = |_| {
+        // Only a client that has logged in may send a large frame.
+        let mut client = connect(&node);
+        client.login("", &node.admin.token).unwrap();
+
+        client.send_frame(&frame).unwrap();
+        assert_eq!(client.receive_frame().unwrap()[4..6], [0, 0], "the handshake is accepted");
+        client
+    };
+
+    let before = resident_mib(node.process.id()).unwrap();
+    let _clients = Vec::from_iter((0..32).map(begin_login));
+    let growth = resident_mib(node.process.id()).unwrap().saturating_sub(before);
+    assert!(growth < 128, "after 256 MiB of handshakes, the node has grown by {growth} MiB");
 }
 
 /// A credential from Kafka's tools creates its user, works as a plain password too, and survives a restore. Replacing

@@ -31,6 +31,9 @@ fn partitions_outnumber_the_open_files() {
     node.kill().unwrap();
 
     let node = Process::start_after(FEW_FILES, data.path(), &[]).unwrap();
+    assert!(node.prints("replayed the journal"), "{}", node.output());
+    assert!(!node.output().contains("could not replay the journal"), "{}", node.output());
+
     let address = node.address();
     let limits = http::get(address, "/v1/limits").unwrap().json();
     assert_eq!([&limits["connections"], &limits["partition_files"]], [132, 132], "of 400 files, 136 have other uses");

@@ -111,3 +111,22 @@ fn record_bound(topic: &TopicDescription) -> SizeLimit {
     let bytes = topic.config.get("max.message.bytes").and_then(|entry| entry.value.parse().ok());
     SizeLimit::of_batches(bytes.unwrap_or(BATCH_BYTES_DEFAULT).min(BATCH_BYTES_MAX))
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn no_record_is_larger_than_a_node_stores() {
+        for (value, batch_bytes) in [("5000", 5_000), ("104857600", BATCH_BYTES_MAX)] {
+            let topic = json!({
+                "name": "t", "topic_id": "", "partitions": [], "replication_factor": 1, "internal": false,
+                "config": {"max.message.bytes": {"value": value, "source": "topic"}},
+            });
+            let topic: TopicDescription = serde_json::from_value(topic).unwrap();
+            assert_eq!(record_bound(&topic), SizeLimit::of_batches(batch_bytes));
+        }
+    }
+}

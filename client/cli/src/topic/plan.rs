@@ -398,6 +398,18 @@ mod tests {
         assert!(cluster(&live("-1", "cluster"), &set(&[("log.retention.minutes", None)])).destroys());
     }
 
+    /// The cluster lists a config without an effect only if it is set, and a default can depend on the node.
+    #[test]
+    fn resetting_an_unset_cluster_config_changes_nothing() {
+        let entry = ConfigEntry { value: "true".to_owned(), source: "default".to_owned() };
+        let live = BTreeMap::from([("auto.create.topics.enable".to_owned(), entry)]);
+        for name in ["num.io.threads", "auto.create.topics.enable"] {
+            let plan = cluster(&live, &set(&[(name, None)]));
+            assert!(plan.is_empty(), "{plan:?}");
+        }
+        assert!(!cluster(&live, &set(&[("num.io.threads", Some("9"))])).is_empty());
+    }
+
     /// A plan lists only differences. Explicitly setting a config to its default counts as a difference.
     #[test]
     fn differences_only() {

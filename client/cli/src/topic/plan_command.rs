@@ -200,6 +200,19 @@ mod tests {
         NewTopic { partitions, replication_factor, ..NewTopic::default() }
     }
 
+    /// A topic lists a config without an effect only if it is set.
+    #[test]
+    fn unlisted_configs_can_be_planned() {
+        for (key, value, is_valid) in
+            [("preallocate", "false", true), ("preallocate", "true", false), ("typo", "1", false)]
+        {
+            let wanted = BTreeMap::from([(key.to_owned(), Some(value.to_owned()))]);
+            for topic in [None, Some(live(1))] {
+                assert_eq!(check_configs(topic.as_ref(), &wanted).is_ok(), is_valid, "{key}={value}");
+            }
+        }
+    }
+
     /// Planning fails for settings that the server would reject.
     #[test]
     fn impossible_settings() {

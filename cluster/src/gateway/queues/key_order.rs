@@ -153,3 +153,82 @@ async fn end_offsets(node: &Gateway, topic: &Topic) -> Option<BTreeMap<Partition
     let logs = node.broker.logs().describe(topic.partition_names().collect(), LeaderWait::Brief).await;
     topic.partition_names().map(|name| Some((name.partition, logs.get(&name).ok()?.known_end()?))).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use tidegate_machines::queues::calls::SourceRef;
+    use tidegate_model::log_state::PartitionRef;
+    use tidegate_model::metadata::election::ElectionState;
+    use tidegate_model::metadata::image::{EarlierCount, Growth, PartitionState};
+    use tidegate_types::{LeaderEpoch, Timestamp, TopicConfig, TopicName};
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn offset(offset: u64) -> Offset {
+        Offset::new(offset).unwrap()
+    }
+
+    /// A topic that got its third partition when the first two ended at offset 10.
+    fn grown_topic() -> Arc<Topic> {
+        let partition = PartitionState {
+            replicas: Vec::new(),
+            in_sync: Vec::new(),
+            leader: None,
+            leader_epoch: LeaderEpoch::ZERO,
+            partition_epoch: 0,
+            eligible: Vec::new(),
+            moving: None,
+            election: ElectionState::default(),
+        };
+        let earlier = EarlierCount { partitions: 2, until: Timestamp::from_millis(0), ends: vec![offset(10); 2] };
+        Arc::new(Topic {
+            id: TopicId::new(Uuid::nil()),
+            name: TopicName::new("t").unwrap(),
+            partitions: std::iter::repeat_n(Arc::new(partition), 3).collect(),
+            replication_factor: 1,
+            overrides: BTreeMap::new(),
+            config: TopicConfig::default(),
+            created_at: Timestamp::from_millis(0),
+            growth: Growth::from_iter([earlier]),
+            history: Arc::default(),
+            owner: None,
+        })
+    }
+
+    /// Whether the first step continues. `first_unread` has the queue's position in each partition, or `None` if the
+    /// partition is offline. All partitions have the same `known_end`.
+    fn is_before_addition(first_unread: [Option<u64>; 3], known_end: Option<u64>) -> bool {
+        let topic = grown_topic();
+        let planned = |index: u32, first: u64| PlannedSource {
+            index: SourceIndex(index),
+            source: SourceRef {
+                of: PartitionRef::new(&topic, PartitionIndex::new(index)),
+                epoch: LeaderEpoch::ZERO,
+                has_dead_letters: false,
+            },
+            known_end: offset(first),
+            first_unread: Some(offset(first)),
+            wanted: None,
+        };
+        let sources = (0_u32..).zip(first_unread).filter_map(|(index, first)| Some(planned(index, first?)));
+        let plan = ScanPlan { sources: sources.collect(), ..ScanPlan::default() };
+
+        let behind = KeyOrder::default().before_addition([topic].into_iter(), &plan, |_| known_end.map(offset));
+        !behind.is_empty()
+    }
+
+    #[test]
+    fn an_offline_partition_holds_back_only_an_unfinished_first_step() {
+        assert!(!is_before_addition([Some(10), Some(10), Some(0)], Some(20)));
+        assert!(is_before_addition([Some(10), None, Some(0)], Some(20)), "the offline partition may be unread");
+        assert!(!is_before_addition([Some(11), None, Some(0)], Some(20)), "the step had ended before the outage");
+    }
+
+    #[test]
+    fn an_unknown_end_neither_ends_nor_prolongs_the_first_step() {
+        assert!(!is_before_addition([Some(10), Some(5), Some(0)], Some(5)), "a truncated log is read to its end");
+        assert!(is_before_addition([Some(10), Some(5), Some(0)], None), "earlier records may be unread");
+        assert!(!is_before_addition([Some(10), Some(10), Some(0)], None), "all earlier records are read");
+    }
+}

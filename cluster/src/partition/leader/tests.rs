@@ -280,6 +280,26 @@ fn lookups_wait_for_buffered_copies() {
     assert_eq!(fixture.log.log_end().get(), 2);
 }
 
+/// The request may be in the log of an earlier leader, which can still be elected.
+#[test]
+fn an_unconfirmed_leader_denies_no_lookup() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    let assignment = Assignment {
+        followers: vec![NodeId::new(2)],
+        in_sync_min: 2,
+        is_unconfirmed: true,
+        is_under_min_isr: true,
+        ..Assignment::sole_leader(LeaderEpoch::new(3))
+    };
+    fixture.leader = Leader::new(&assignment, fixture.config.durability, &fixture.log);
+
+    let mut lookups = [0, 2].map(|sequence| fixture.look_up(1, sequence));
+    fixture.write();
+    for result in lookups.each_mut().map(|lookup| lookup.try_recv()) {
+        assert!(matches!(result, Ok(Err(Error::LeaderUnavailable))), "{result:?}");
+    }
+}
+
 /// Records under an id whose name was unbound while they waited are refused.
 #[test]
 fn ids_end_with_their_binding() {

@@ -203,3 +203,43 @@ fn new_value(config: &AlterableConfig, entry: Option<&Entry>) -> Result<Option<S
         (other, _) => Err(Status::invalid(format!("there is no operation {other} for changing a config"))),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+    use std::time::{Duration, Instant};
+
+    use tidegate_kafka::errors::text;
+
+    use super::super::entries::Setting;
+    use super::*;
+
+    fn replicas(partitions: Range<u32>) -> String {
+        Vec::from_iter(partitions.map(|partition| format!("{partition}:1"))).join(",")
+    }
+
+    /// Comparing each element of one list with each of the other would take a billion steps.
+    #[test]
+    fn long_lists_are_changed_in_linear_time() {
+        let name = "leader.replication.throttled.replicas";
+        let entry = Entry {
+            name,
+            kind: ConfigType::Replicas,
+            description: "",
+            is_listed: true,
+            is_read_only: false,
+            overrides: Vec::new(),
+            default: Setting { name, value: replicas(0..4_000), source: Source::Default },
+        };
+        let config = AlterableConfig::default().with_value(Some(text(replicas(3_999..250_000))));
+
+        for (operation, expected) in [(APPEND, replicas(0..250_000)), (SUBTRACT, replicas(0..3_999))] {
+            let begun = Instant::now();
+            let value = new_value(&config.clone().with_config_operation(operation), Some(&entry));
+            let elapsed = begun.elapsed();
+
+            assert!(value.is_ok_and(|value| value == Some(expected)), "operation {operation} has a wrong result");
+            assert!(elapsed < Duration::from_secs(3), "operation {operation} took {elapsed:?}");
+        }
+    }
+}

@@ -132,3 +132,17 @@ fn list(gateway: &Gateway, types: BTreeSet<i8>) -> Result<Vec<ConfigResource>, S
     }
     Ok(resources)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A list of throttled replicas can have 32 KiB, and each synonym has a value of its own.
+    #[test]
+    fn long_values_count_as_memory() {
+        let value = Some(text("0".repeat(30_000)));
+        let synonym = DescribeConfigsSynonym::default().with_value(value.clone());
+        let config = DescribeConfigsResourceResult::default().with_value(value).with_synonyms(vec![synonym]);
+        assert_eq!(response_bytes(&config), 2 * (CONFIG_BYTES + 30_000));
+    }
+}
