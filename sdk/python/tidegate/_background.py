@@ -51,8 +51,8 @@ class Background:
         try:
             has_ended.wait()
         except BaseException:
-            self._schedule(lambda: tasks[0].cancel())
             try:
+                self._schedule(lambda: tasks[0].cancel())
                 has_ended.wait()
             finally:
                 # After a second Ctrl-C, the task must stop waiting too. Otherwise `close` would wait for it.

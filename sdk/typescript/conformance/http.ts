@@ -70,7 +70,6 @@ export const overHttp: Cases = {
       () => tg.work(topic, () => {}, unknown).done,
       () => tg.transaction((transaction) => transaction.produce(topic, 1, unknown)),
       () => tg.api.getTopic({ ...unknown, path: { topic } }),
-      () => tg.api.getTopic({ path: { topic }, query: unknown } as any),
       () => live.subscribe(topic, unknown),
       () => live.join(topic, { ...unknown, topics: [topic] }),
       () => live.work(topic, () => {}, unknown).done,
@@ -82,10 +81,14 @@ export const overHttp: Cases = {
     ];
     const accepted = [];
     for (const call of calls) {
-      const message = await (async () => void (await call()))().catch((error) => error.problem?.field ?? error.message);
-      if (!message?.includes('key_of')) accepted.push(String(call));
+      const error = await (async () => void (await call()))().catch((error) => error);
+      if (!(error instanceof TypeError && error.message.includes('key_of'))) accepted.push(String(call));
     }
     equal(accepted, []);
+
+    // Only the node knows the parameters of a query.
+    const refused = await tg.api.getTopic({ path: { topic }, query: unknown } as any).catch((error) => error);
+    equal(refused.message?.includes('key_of'), true);
   },
 
   async 'http: a value that JSON would empty is refused'(fixture) {

@@ -101,6 +101,23 @@ export const lifecycle: Cases = {
     });
     equal(await stored(), [0, 1]);
   },
+
+  async 'pause: a retry that waits for a socket is not sent after its key may have expired'({ client, tap, topic }) {
+    const { now } = Date;
+    const sentAt = now();
+    Date.now = () => sentAt;
+    tap.onReceive = (frame) => {
+      if (frame.op !== 'produced' || tap.sockets.length > 1) return true;
+      // The retry begins 1 ms before the limit. The clock then stands still, so only a timer can end the wait.
+      Date.now = () => sentAt + 299_999;
+      tap.sockets[0]?.onerror?.({});
+      return false;
+    };
+    await fails(client.produce(topic, [{ value: 0 }]), 'timeout').finally(() => (Date.now = now));
+
+    await tap.roundTrips();
+    equal(tap.sent.filter((frame) => frame.op === 'produce').length, 1);
+  },
 };
 
 /** These cases need features of Node.js. */

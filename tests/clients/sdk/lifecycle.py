@@ -138,6 +138,15 @@ class Records(Fixture):
         """))
         self.assertCountEqual(self.stored(), ["connected", "buffered", "os.fork", "fork", "forkserver", "parent"])
 
+    def test_a_client_that_a_child_process_has_created_is_flushed(self):
+        self.finish(self.start("""
+            import multiprocessing, tidegate
+            child = multiprocessing.get_context("fork").Process(target=lambda: tidegate.Tidegate(URL).produce(NAME, 0))
+            child.start()
+            child.join()
+        """))
+        self.assertEqual(self.stored(), [0])
+
     def test_a_child_process_does_not_wait_for_the_records_of_its_parent(self):
         self.finish(self.start("""
             import asyncio, os, signal, sys, threading, tidegate, unittest
@@ -270,8 +279,8 @@ class Jobs(Fixture):
             thread.join()
 
         self.tg.work(self.name, handle, idle_timeout=1)
-        self.assertEqual(next(self.tg.follow(f"{self.name}.dlq", start="earliest")).value, 0)
         self.assert_acknowledged(0)
+        self.assertEqual(next(self.tg.follow(f"{self.name}.dlq", start="earliest")).value, 0)
 
     def test_a_stop_releases_the_jobs_of_an_unread_response(self):
         async def work():
@@ -331,6 +340,49 @@ class Jobs(Fixture):
         self.cancel_all_tasks(handle)
         self.assert_acknowledged()
 
+    def test_a_cancelled_acknowledgement_is_sent_again(self):
+        async def work():
+            tg = AsyncTidegate(URL)
+            send = tg._transport.send
+            is_held = asyncio.Event()
+
+            async def hold_acknowledgement(call):
+                if "ack" in (call.body or {}) and not is_held.is_set():
+                    is_held.set()
+                    await asyncio.Future()
+                return await send(call)
+
+            tg._transport.send = hold_acknowledgement
+            worker = asyncio.create_task(tg.work(self.name, lambda _: asyncio.sleep(0)))
+            await is_held.wait()
+            await cancel_other_tasks()
+            self.assertTrue(worker.cancelled())
+
+        asyncio.run(work())
+        self.assert_acknowledged()
+
+    def test_a_job_that_is_cancelled_before_it_starts_is_released(self):
+        async def work():
+            tg = AsyncTidegate(URL)
+            send = tg._transport.send
+            is_leased = asyncio.Event()
+
+            async def report_jobs(call):
+                response = await send(call)
+                if response.get("records"):
+                    # This wakes the main task before the worker creates the job's task.
+                    is_leased.set()
+                return response
+
+            tg._transport.send = report_jobs
+            worker = asyncio.create_task(tg.work(self.name, self.fail))
+            await is_leased.wait()
+            await cancel_other_tasks()
+            self.assertTrue(worker.cancelled())
+
+        asyncio.run(work())
+        self.assert_released()
+
     def test_close_waits_for_the_handlers(self):
         async def work():
             tg = AsyncTidegate(URL)
@@ -365,6 +417,54 @@ class Jobs(Fixture):
         child.send_signal(signal.SIGTERM)
         self.finish(child, 128 + signal.SIGTERM)
         self.assert_acknowledged()
+
+    def interrupt_a_worker(self, prelude=""):
+        """Presses Ctrl-C while a handler waits for the end of input. Returns when the worker has begun to stop."""
+        child = self.start(textwrap.dedent(prelude) + textwrap.dedent("""
+            import os, signal, tidegate
+            from tidegate._worker import Worker
+            stop = Worker._stop
+            Worker._stop = lambda worker: print(flush=True) or stop(worker)
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            # If a signal arrives just before Python blocks on a lock, it is handled only when another one arrives.
+            signal.signal(signal.SIGALRM, lambda *_: None)
+            signal.setitimer(signal.ITIMER_REAL, 0.05, 0.05)
+            try:
+                tidegate.Tidegate(URL).work(NAME, lambda _: (print(flush=True), os.read(0, 1)))
+            finally:
+                signal.setitimer(signal.ITIMER_REAL, 0)
+        """))
+        child.stdout.readline()
+        child.send_signal(signal.SIGINT)
+        child.stdout.readline()
+        return child
+
+    def test_ctrl_c_lets_the_handler_finish(self):
+        self.finish(self.interrupt_a_worker(), -signal.SIGINT)
+        self.assert_acknowledged()
+
+    def test_a_second_ctrl_c_does_not_wait_for_the_handler(self):
+        self.interrupt_again(self.interrupt_a_worker())
+
+    def test_a_second_ctrl_c_may_arrive_while_the_first_is_handled(self):
+        self.interrupt_again(self.interrupt_a_worker("""
+            import sys, threading
+            from tidegate._background import Background
+            schedule = Background._schedule
+            def hold_cancellation(background, callback):
+                if not isinstance(sys.exception(), KeyboardInterrupt):
+                    return schedule(background, callback)
+                Background._schedule = schedule
+                schedule(background, callback)
+                threading.Event().wait()
+            Background._schedule = hold_cancellation
+        """))
+
+    def interrupt_again(self, child):
+        child.send_signal(signal.SIGINT)
+        self.assertEqual(child.wait(SECONDS_MAX), -signal.SIGINT)
+        # The job is not released, because its handler was still running.
+        self.assertEqual(self.status()["leased"], 1)
 
     def test_a_worker_outlasts_the_main_thread(self):
         self.tg.produce(self.name, 1).result()
