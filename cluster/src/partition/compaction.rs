@@ -70,7 +70,7 @@ impl Partition {
         let mut permits = Permits::default();
         let wait = async {
             permits.wait(self.context.limits.of(LimitKind::FileRemovals), 1, deadline).await?;
-            permits.wait(&self.segments, 1, deadline).await
+            permits.wait(&self.limits().segments, 1, deadline).await
         };
         let Some(Ok(())) = self.tasks.unless_closing(wait).await else { return Ok(false) };
 

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{RwLock, RwLockReadGuard};
+use parking_lot::Mutex;
 use tidegate_model::metadata::image::VersionedImage;
 use tidegate_storage::DiskPool;
-use tidegate_types::{Clock, TopicConfig};
-use tokio::sync::{Notify, watch};
+use tidegate_types::{Clock, TopicConfig, TopicName};
+use tokio::sync::watch;
 
 use super::counts::Counts;
+use super::limits::QueueSize;
 use super::replication::in_sync::Proposals;
 use super::replication::link::Links;
 use crate::idempotence::MemoryLimit;
@@ -35,6 +36,7 @@ pub(crate) struct PartitionContext {
     /// The proposed changes of in-sync replicas that have yet to be sent to the controller.
     pub(crate) proposals: Arc<Proposals>,
     pub(crate) limits: Arc<NodeLimits>,
+    pub(crate) queue_size: QueueSize,
     /// A separate queue for in-sync followers that wait to delete the records below their leader's log start offset.
     /// These deletions are urgent, because a waiting follower does not fetch, and so delays producers.
     pub(crate) urgent_trims: Limit,
@@ -43,25 +45,34 @@ pub(crate) struct PartitionContext {
     pub(crate) role_changes: watch::Sender<u64>,
 }
 
-/// The topic's config for one partition. It takes less than half the memory of a watch channel.
+/// The topic's current config, for one partition.
 #[derive(Debug)]
-pub(super) struct SharedConfig {
-    config: RwLock<TopicConfig>,
-    /// Wakes the log task.
-    pub(super) changed: Notify,
-}
+pub(super) struct SharedConfig(Mutex<Arc<TopicConfig>>);
 
 impl SharedConfig {
-    pub(super) fn new(config: TopicConfig) -> Self {
-        Self { config: RwLock::new(config), changed: Notify::new() }
+    pub(super) fn new(config: Arc<TopicConfig>) -> Self {
+        Self(Mutex::new(config))
     }
 
-    pub(super) fn borrow(&self) -> RwLockReadGuard<'_, TopicConfig> {
-        self.config.read()
+    pub(super) fn get(&self) -> Arc<TopicConfig> {
+        Arc::clone(&self.0.lock())
     }
 
-    pub(super) fn set(&self, config: TopicConfig) {
-        *self.config.write() = config;
-        self.changed.notify_one();
+    pub(super) fn set(&self, config: Arc<TopicConfig>) {
+        *self.0.lock() = config;
+    }
+}
+
+/// What the partitions of one topic share if they are opened together.
+#[derive(Debug, Clone)]
+pub(crate) struct TopicContext {
+    pub(super) context: Arc<PartitionContext>,
+    pub(super) config: Arc<TopicConfig>,
+}
+
+impl PartitionContext {
+    pub(crate) fn for_topic(&self, topic: &TopicName, config: &TopicConfig) -> TopicContext {
+        let context = Self { counts: self.counts.of_topic(topic), ..self.clone() };
+        TopicContext { context: Arc::new(context), config: Arc::new(config.clone()) }
     }
 }

@@ -13,11 +13,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::limits::{Limit, LimitKind, Permits};
+use crate::limits::{Limit, Permits};
 
-/// The maximum number of deletions per partition that wait for `file.delete.delay.ms`. Further files are deleted
-/// immediately, which is safe because the delay only gives operators time to inspect them.
-const DELAYED_MAX: usize = 64;
 /// How long a file removal waits for other partitions' removals to finish. After that, it proceeds anyway.
 pub(super) const REMOVAL_WAIT: Duration = Duration::from_secs(3_600);
 
@@ -28,18 +25,11 @@ pub(super) struct DirectoryTasks {
     tracker: TaskTracker,
     closing: CancellationToken,
     stop_compaction: Arc<AtomicBool>,
-    pub(super) delayed: Limit,
 }
 
 impl DirectoryTasks {
     pub(super) fn new() -> Self {
-        let delayed = Limit::new(LimitKind::DelayedRemovals, DELAYED_MAX);
-        Self {
-            tracker: TaskTracker::new(),
-            closing: CancellationToken::new(),
-            stop_compaction: Arc::default(),
-            delayed,
-        }
+        Self { tracker: TaskTracker::new(), closing: CancellationToken::new(), stop_compaction: Arc::default() }
     }
 
     /// The tracker on which file deletion and compaction must be spawned, so that closing the partition waits for them.
@@ -71,13 +61,14 @@ impl DirectoryTasks {
         self.tracker.wait().await;
     }
 
-    /// Deletes segment files after `delay`. `removals` limits the number of concurrent deletions on the node.
-    pub(super) async fn delete(&self, files: RemovedSegments, delay: Duration, removals: &Limit) {
+    /// Deletes segment files after `delay`. `delayed` limits the number of the partition's deletions that wait, and
+    /// `removals` the number of concurrent deletions on the node.
+    pub(super) async fn delete(&self, files: RemovedSegments, delay: Duration, delayed: &Limit, removals: &Limit) {
         if files.is_empty() {
             return;
         }
         if !delay.is_zero()
-            && let Ok(_delayed) = self.delayed.admit(1)
+            && let Ok(_delayed) = delayed.admit(1)
             && self.unless_closing(sleep(delay)).await.is_none()
         {
             return;

@@ -26,7 +26,7 @@ use tidegate_model::metadata::image::NodeState;
 use tidegate_storage::{LogConfig, LogReader, PartitionLog};
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{Moment, NodeId, Offset, TopicId, TopicPartition};
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
 use super::context::{PartitionContext, SharedConfig};
@@ -34,7 +34,7 @@ use super::directory_tasks::DirectoryTasks;
 use super::disk_faults::DiskFaults;
 use super::leader::{Leader, LeaderContext};
 use super::log_slot::{FinishedJob, JobOutcome, LogSlot};
-use super::mailbox::{LogJob, Message, finish_tasks, refuse};
+use super::mailbox::{Inbox, LogJob, Message, Receiver};
 use super::replication::hand_over::HandOver;
 use super::replication::high_watermark::PartitionOffsets;
 use super::replication::in_sync::InSyncContext;
@@ -65,6 +65,54 @@ pub(super) struct LogTask {
     closing: Vec<oneshot::Sender<Result<Offset, Error>>>,
 }
 
+impl Receiver for LogTask {
+    /// Runs until the partition is closed, or until only a message can bring more work.
+    async fn run(mut self: Box<Self>, mut inbox: Inbox) {
+        self.receive(&inbox);
+        loop {
+            self.start_next_job();
+            let is_busy = matches!(self.log, LogSlot::Busy(_));
+            if !is_busy && !self.closing.is_empty() {
+                break;
+            }
+
+            let review_at = self.review_in_sync();
+            let wake_at = match &self.log {
+                LogSlot::Idle(log) => {
+                    [self.next_wake_up(log), review_at, self.hand_over.deadline()].into_iter().flatten().min()
+                }
+                LogSlot::Busy(_) => self.stall_at(),
+                LogSlot::Lost => None,
+            };
+            let is_syncing = matches!(&self.log, LogSlot::Idle(log) if log.has_detached_sync());
+            if !is_busy && !is_syncing && wake_at.is_none() {
+                self.leader.shrink_queues();
+                self.jobs.shrink_to_fit();
+                let Some(unparked) = inbox.park(self) else { return };
+                self = unparked;
+            }
+
+            let is_writing = self.written.is_some();
+            tokio::select! {
+                biased;
+                done = self.log.returned(), if is_busy => self.finish_job(done),
+                end = OptionFuture::from(self.written.as_mut()), if is_writing => self.offer(end.and_then(Result::ok)),
+                () = self.synced.notified(), if is_syncing => {
+                    let done = self.log.take_synced();
+                    self.finish_job(done);
+                }
+                () = inbox.wait(), if self.closing.is_empty() => self.receive(&inbox),
+                () = sleep_until(wake_at) => if is_busy { self.faults.stalled() },
+            }
+        }
+
+        // Do this first to avoid a deadlock: closing waits for compaction, which may be waiting for the log.
+        self.leader.refuse_all();
+        inbox.close();
+        self.close().await;
+    }
+}
+
 impl LogTask {
     pub(super) fn new(
         id: TopicPartition,
@@ -75,7 +123,7 @@ impl LogTask {
         reporter: Reporter,
         tasks: DirectoryTasks,
     ) -> Self {
-        let mut leader = Leader::new(assignment, config.borrow().durability, &log);
+        let mut leader = Leader::new(assignment, config.get().durability, &log);
         leader.restore(log.saved_high_watermark());
 
         let memory = MemoryUsage::new(Arc::clone(&context.memory), log.producers(), Instant::now());
@@ -109,47 +157,6 @@ impl LogTask {
         self.leader.first_sequences.clone()
     }
 
-    /// Runs until the partition is closed or its last handle is dropped. The task is boxed, because the future would
-    /// otherwise have room for two copies of it.
-    pub(super) async fn run(mut self: Box<Self>, mut inbox: mpsc::Receiver<Message>) {
-        loop {
-            self.start_next_job();
-            let is_busy = matches!(self.log, LogSlot::Busy(_));
-            if !is_busy && !self.closing.is_empty() {
-                break;
-            }
-            let review_at = self.review_in_sync();
-            let wake_at = match &self.log {
-                LogSlot::Idle(log) => {
-                    [self.next_wake_up(log), review_at, self.hand_over.deadline()].into_iter().flatten().min()
-                }
-                LogSlot::Busy(_) => self.stall_at(),
-                LogSlot::Lost => None,
-            };
-            let is_unsynced = matches!(&self.log, LogSlot::Idle(log) if log.synced_end() < log.log_end());
-            let is_writing = self.written.is_some();
-            tokio::select! {
-                biased;
-                done = self.log.returned(), if is_busy => self.finish_job(done),
-                end = OptionFuture::from(self.written.as_mut()), if is_writing => self.offer(end.and_then(Result::ok)),
-                () = self.synced.notified(), if is_unsynced => {
-                    let done = self.log.take_synced();
-                    self.finish_job(done);
-                }
-                () = self.config.changed.notified() => self.apply_config(),
-                message = inbox.recv(), if self.closing.is_empty() => self.receive(message, &mut inbox),
-                () = sleep_until(wake_at) => if is_busy { self.faults.stalled() },
-            }
-        }
-        inbox.close();
-        // Do this first to avoid a deadlock: closing waits for compaction, which may be waiting for the log.
-        refuse(&mut inbox);
-        self.leader.refuse_all();
-        finish_tasks(&self.tasks, &mut inbox).await;
-        self.close().await;
-        refuse(&mut inbox);
-    }
-
     /// Checks whether followers must leave or join the in-sync replicas, and queues the proposal for the controller. An
     /// unchanged set is proposed too if the controller awaits the leader's confirmation, as after an election. Returns
     /// when the next check is due.
@@ -175,17 +182,16 @@ impl LogTask {
         self.faults.stall_at(|| Instant::now() + self.context.metadata.borrow().image.controller_config.replica_lag_max)
     }
 
-    /// Handles `first` and every other message that is already in the inbox.
-    fn receive(&mut self, first: Option<Message>, inbox: &mut mpsc::Receiver<Message>) {
-        // Without a message, the last handle was dropped, and the result of the close does not matter.
-        let mut next = Some(first.unwrap_or_else(|| Message::Close(oneshot::channel().0)));
-        while let Some(message) = next {
+    /// Handles the messages that have arrived.
+    fn receive(&mut self, inbox: &Inbox) {
+        for message in inbox.take() {
             match message {
                 Message::Append(append) => self.leader.push(*append),
                 Message::Job(job) => self.jobs.push_back(*job),
                 Message::Assign(assignment) => self.hand_over.push(*assignment),
                 Message::Interrupted(epoch) => self.hand_over.interrupted = epoch,
                 Message::Confirm => self.leader.request_confirmation(),
+                Message::Configure => self.apply_config(),
                 Message::Replica(progress) => {
                     self.leader.note_progress(*progress);
                     self.update_offsets();
@@ -196,7 +202,6 @@ impl LogTask {
                     self.closing.push(reply);
                 }
             }
-            next = inbox.try_recv().ok();
         }
     }
 
@@ -224,8 +229,8 @@ impl LogTask {
             return LogSlot::Idle(log);
         }
         let now = self.context.clock.moment();
-        let config = self.config.borrow().clone();
-        log.set_config(LogConfig::from(&config));
+        let config = self.config.get();
+        log.set_config(LogConfig::from(&*config));
         self.drop_expired_producers(&mut log, now, instant);
         // A log that is being closed is repaired by the next start.
         if self.closing.is_empty() && self.faults.repair_at().is_some_and(|at| at <= instant) {
@@ -355,9 +360,9 @@ impl LogTask {
     }
 
     fn apply_config(&mut self) {
-        let config = self.config.borrow().clone();
+        let config = self.config.get();
         if let LogSlot::Idle(log) = &mut self.log {
-            log.set_config(LogConfig::from(&config));
+            log.set_config(LogConfig::from(&*config));
         }
         self.leader.set_durability(config.durability);
         self.flush_at = None;
@@ -378,7 +383,7 @@ impl LogTask {
             self.context.role_changes.send_modify(|changes| *changes += 1);
         }
         self.leader.release();
-        let interval = self.config.borrow().flush_interval.filter(|_| offsets.synced_end < offsets.log_end);
+        let interval = (offsets.synced_end < offsets.log_end).then(|| self.config.get().flush_interval).flatten();
         self.flush_at = interval.and_then(|interval| self.flush_at.or_else(|| Instant::now().checked_add(interval)));
     }
 

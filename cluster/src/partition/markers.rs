@@ -51,10 +51,10 @@ impl Partition {
     ) -> Result<MarkerReceipt, Error> {
         self.guards.lock().revoke(marker.producer);
 
-        let admitted = vec![self.markers.admit(1)?, self.context.appends.admit(1)?];
+        let admitted = vec![self.limits().markers.admit(1)?, self.context.appends.admit(1)?];
         let (reply, result) = AppendReply::new(Acks::All, admitted.into());
         let append = Append::new(Payload::Marker(marker), 0, reply);
-        self.mailbox.send(Message::Append(append.into())).await.map_err(|_| Error::LeaderUnavailable)?;
+        self.mailbox.send(Message::Append(append.into()));
         let receipt = result.await.unwrap_or(Err(Error::WriteTimeout))?;
 
         Ok(MarkerReceipt {

@@ -1,4 +1,5 @@
-//! A partition replica on this node. It consists of a shared handle and one task that owns the log.
+//! A partition replica on this node. It consists of a shared handle and one task that owns the log. The task
+//! exists only while the partition has work.
 //!
 //! ```text
 //!   reserve, send ──> queue ──> log task ──> disk thread: write, sync
@@ -15,7 +16,7 @@
 //! | [`role`], [`replication`] | leading or following, and copying the leader's log |
 //! | [`markers`] | ending transactions |
 //! | [`damage`] | reads that find a damaged replica |
-//! | [`context`] | what the partitions of a node share |
+//! | [`context`], [`limits`] | what the partitions of a node share, and each partition's own limits |
 //! | [`replication::high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
 //! | [`trim`], [`compaction`], [`directory_tasks`] | removing old records and their files |
 //! | [`sync_pacing`] | how often the journal is synced |
@@ -28,6 +29,7 @@ mod damage;
 mod directory_tasks;
 mod disk_faults;
 mod leader;
+mod limits;
 mod log_slot;
 mod log_task;
 mod mailbox;
@@ -39,28 +41,28 @@ mod sync_pacing;
 mod trim;
 mod write_batch;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tidegate_model::error::Error;
-use tidegate_model::tasks::spawn;
 use tidegate_model::verification::{VerificationGuard, VerificationGuards};
 use tidegate_storage::producer_state::SharedIdempotencyKeys;
 use tidegate_storage::{Compactor, LogReader, PartitionLog};
-use tidegate_types::{LeaderEpoch, Limits, Offset, TopicConfig, TopicPartition};
-use tokio::sync::{mpsc, oneshot, watch};
+use tidegate_types::{LeaderEpoch, Offset, TopicConfig, TopicPartition};
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::compaction::CompactionFailure;
-pub(crate) use self::context::PartitionContext;
 use self::context::SharedConfig;
+pub(crate) use self::context::{PartitionContext, TopicContext};
 pub(crate) use self::counts::Counts;
 pub(crate) use self::damage::Found;
 use self::directory_tasks::DirectoryTasks;
+pub(crate) use self::limits::PartitionLimits;
 use self::log_task::LogTask;
-use self::mailbox::{LogJob, Message, Reply, SyncedAppend};
+use self::mailbox::{LogJob, Mailbox, Message, Reply, SyncedAppend};
 use self::replication::continuity::Continuity;
 pub(crate) use self::replication::hand_over::HAND_OVER_MAX;
 pub(crate) use self::replication::high_watermark::PartitionOffsets;
@@ -70,7 +72,7 @@ pub(crate) use self::role::{Assignment, OnlineNode};
 pub(crate) use self::sync_pacing::SyncPacing;
 use crate::faults::{FaultKind, Reporter};
 use crate::idempotence::FirstSequences;
-use crate::limits::{Limit, LimitKind, Permits};
+use crate::limits::{Limit, Permits};
 use crate::stored::append::{
     Acks, Append, AppendReceipt, AppendReply, BatchSequences, Payload, PendingAppend, Redirect,
 };
@@ -79,17 +81,8 @@ use crate::stored::append::{
 #[derive(Debug)]
 pub(crate) struct Partition {
     id: TopicPartition,
-    mailbox: mpsc::Sender<Message>,
-    /// The append queue's limits for clients whose appends are rejected when it is full, such as HTTP clients.
-    queue: QueueLimits,
-    /// The append queue's limits for Kafka clients, whose appends wait when it is full. They are separate from `queue`,
-    /// so that neither kind of client can starve the other.
-    in_order_queue: QueueLimits,
-    /// Lets only one deletion of old records, or one compaction, change the list of segments at a time.
-    segments: Limit,
-    /// The limit on queued transaction markers. It is separate, so that a partition whose append queue is full can
-    /// still end its transactions.
-    markers: Limit,
+    mailbox: Arc<Mailbox>,
+    limits: OnceLock<Box<PartitionLimits>>,
     guards: Mutex<VerificationGuards>,
     stall: Mutex<Option<StableOffsetStall>>,
     config: Arc<SharedConfig>,
@@ -107,22 +100,6 @@ pub(crate) struct Partition {
     reporter: Reporter,
     continuity: Mutex<Continuity>,
     latest_role: Mutex<Option<LatestRole>>,
-}
-
-/// Limits on the number and total size of the appends that are queued for a partition.
-#[derive(Debug)]
-struct QueueLimits {
-    requests: Limit,
-    bytes: Limit,
-}
-
-impl QueueLimits {
-    fn new(limits: &Limits) -> Self {
-        Self {
-            requests: Limit::new(LimitKind::PartitionRequests, limits.partition_in_flight_requests),
-            bytes: Limit::new(LimitKind::PartitionBytes, limits.partition_in_flight_bytes),
-        }
-    }
 }
 
 /// The time at which a commit began to wait because an older open transaction holds back the last stable offset.
@@ -146,7 +123,7 @@ struct LatestRole {
 #[derive(Debug)]
 pub(crate) struct AppendSlot {
     admitted: Permits,
-    place: mpsc::OwnedPermit<Message>,
+    mailbox: Arc<Mailbox>,
     /// Forwards the append to the next leader if the leadership ends before it is written.
     pub(crate) redirect: Option<Box<dyn Redirect>>,
     /// Whether the producer's batches always arrive in sequence order; see [`Append::is_in_order`].
@@ -159,28 +136,20 @@ pub(crate) struct AppendSlot {
     pub(crate) guard: Option<VerificationGuard>,
 }
 
-/// Mailbox capacity for messages other than appends and markers. Few can arrive at once, because a node runs its trims
-/// and compactions one at a time.
-const MAILBOX_RESERVE: usize = 8;
-
 impl Partition {
     /// Starts the task that owns a recovered log, and returns the partition's handle.
     pub(crate) fn start(
         id: TopicPartition,
         assignment: &Assignment,
         log: PartitionLog,
-        config: TopicConfig,
-        limits: &Limits,
-        context: PartitionContext,
+        TopicContext { context, config }: TopicContext,
         reporter: Reporter,
     ) -> Arc<Self> {
-        let (mailbox, inbox) = mpsc::channel(3 * limits.partition_in_flight_requests + MAILBOX_RESERVE);
         let reader = log.reader();
         let compactor = log.compactor();
         let keys = log.producers().keys().clone();
         let config = Arc::new(SharedConfig::new(config));
         let tasks = DirectoryTasks::new();
-        let context = Arc::new(PartitionContext { counts: context.counts.of_topic(&id.topic), ..context });
         let task = Box::new(LogTask::new(
             id.clone(),
             assignment,
@@ -192,14 +161,10 @@ impl Partition {
         ));
         let offsets = task.offsets();
         let first_sequences = task.first_sequences();
-        spawn(task.run(inbox));
         let partition = Arc::new(Self {
             id,
-            mailbox,
-            queue: QueueLimits::new(limits),
-            in_order_queue: QueueLimits::new(limits),
-            segments: Limit::new(LimitKind::Segments, 1),
-            markers: Limit::new(LimitKind::Markers, limits.partition_in_flight_requests),
+            mailbox: Mailbox::start(task),
+            limits: OnceLock::new(),
             guards: Mutex::default(),
             stall: Mutex::default(),
             config,
@@ -249,18 +214,13 @@ impl Partition {
         &self.context.counts
     }
 
-    /// This partition's resource limits, such as its queue sizes, which can delay or reject requests.
-    pub(crate) fn limits(&self) -> [&Limit; 7] {
-        let Self { queue, in_order_queue, markers, segments, tasks, .. } = self;
-        [
-            &queue.requests,
-            &queue.bytes,
-            &in_order_queue.requests,
-            &in_order_queue.bytes,
-            markers,
-            segments,
-            &tasks.delayed,
-        ]
+    fn limits(&self) -> &PartitionLimits {
+        self.limits.get_or_init(|| Box::new(PartitionLimits::new(self.context.queue_size)))
+    }
+
+    /// This partition's resource limits, such as its queue sizes; `None` if they have never been used.
+    pub(crate) fn used_limits(&self) -> Option<&PartitionLimits> {
+        self.limits.get().map(AsRef::as_ref)
     }
 
     pub(crate) fn offsets(&self) -> PartitionOffsets {
@@ -285,8 +245,8 @@ impl Partition {
         // The node counts the records until they are written: the client may disconnect before.
         let admitted = vec![
             caller.admit(bytes)?,
-            self.queue.bytes.admit(bytes)?,
-            self.queue.requests.admit(1)?,
+            self.limits().queue.bytes.admit(bytes)?,
+            self.limits().queue.requests.admit(1)?,
             self.context.appends.admit(1)?,
         ];
         self.slot(admitted.into())
@@ -304,20 +264,19 @@ impl Partition {
         deadline: Instant,
     ) -> Result<AppendSlot, Error> {
         let mut admitted = Permits::within(request);
-        admitted.wait(&self.in_order_queue.requests, 1, deadline).await?;
-        admitted.wait(&self.in_order_queue.bytes, bytes, deadline).await?;
+        admitted.wait(&self.limits().in_order_queue.requests, 1, deadline).await?;
+        admitted.wait(&self.limits().in_order_queue.bytes, bytes, deadline).await?;
         admitted.push(self.context.appends.admit(1)?);
         Ok(AppendSlot { is_in_order: true, ..self.slot(admitted)? })
     }
 
     fn slot(&self, admitted: Permits) -> Result<AppendSlot, Error> {
-        let place = self.mailbox.clone().try_reserve_owned().map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => Error::Overloaded { what: "the partition's mailbox" },
-            mpsc::error::TrySendError::Closed(_) => Error::LeaderUnavailable,
-        })?;
+        if !self.is_open() {
+            return Err(Error::LeaderUnavailable);
+        }
         Ok(AppendSlot {
             admitted,
-            place,
+            mailbox: Arc::clone(&self.mailbox),
             redirect: None,
             is_in_order: false,
             known_partitions: None,
@@ -337,10 +296,14 @@ impl Partition {
     /// failed.
     pub(crate) async fn find_duplicate(&self, sequences: BatchSequences) -> Result<Option<AppendReceipt>, Error> {
         let slot = self.slot(
-            vec![self.queue.bytes.admit(size_of_val(sequences.as_slice()))?, self.queue.requests.admit(1)?].into(),
+            vec![
+                self.limits().queue.bytes.admit(size_of_val(sequences.as_slice()))?,
+                self.limits().queue.requests.admit(1)?,
+            ]
+            .into(),
         )?;
         let (reply, result) = AppendReply::new(Acks::All, slot.admitted);
-        slot.place.send(Message::Append(Append::lookup(sequences, reply).into()));
+        slot.mailbox.send(Message::Append(Append::lookup(sequences, reply).into()));
         // The partition was closed before the lookup completed.
         result.await.unwrap_or(Err(Error::WriteTimeout))
     }
@@ -365,8 +328,7 @@ impl Partition {
         match ids.iter().find_map(|id| self.keys.find(*id)) {
             Some(key) if key.offset >= self.offsets().high_watermark => Err(Error::LeaderUnavailable),
             None if !self.has_all_surviving_records() => {
-                // A closed partition needs no confirmation.
-                let _ = self.mailbox.send(Message::Confirm).await;
+                self.mailbox.send(Message::Confirm);
                 Err(Error::LeaderUnavailable)
             }
             found => Ok(found.map(|key| key.id)),
@@ -411,7 +373,7 @@ impl Partition {
             Box::new(move |synced| _ = sender.send(synced.and(result)))
         });
         let job = Box::new(LogJob { run, synced });
-        self.mailbox.send(Message::Job(job)).await.map_err(|_| Error::LeaderUnavailable)?;
+        self.mailbox.send(Message::Job(job));
         result.await.unwrap_or(Err(Error::WriteTimeout))
     }
 
@@ -419,13 +381,21 @@ impl Partition {
     pub(crate) async fn close(&self) -> Result<Offset, Error> {
         *self.latest_role.lock() = None;
         let (reply, closed) = oneshot::channel();
-        self.mailbox.send(Message::Close(reply)).await.map_err(|_| Error::LeaderUnavailable)?;
+        self.mailbox.send(Message::Close(reply));
         closed.await.map_err(|_| Error::LeaderUnavailable)?
     }
 
     /// Sets the topic's new config. The next write already uses it.
-    pub(crate) fn configure(&self, config: TopicConfig) {
+    pub(crate) fn configure(&self, config: Arc<TopicConfig>) {
         self.config.set(config);
+        self.mailbox.send(Message::Configure);
+    }
+}
+
+impl Drop for Partition {
+    /// Closes the log, unless [`Partition::close`] has done that.
+    fn drop(&mut self) {
+        self.mailbox.send(Message::Close(oneshot::channel().0));
     }
 }
 
@@ -435,14 +405,14 @@ impl AppendSlot {
     pub(crate) fn send_unchecked(self, batches: Vec<tidegate_types::RecordBatch>, bytes: usize) -> PendingAppend {
         let (reply, result) = AppendReply::new(Acks::All, self.admitted);
         let append = Append { sequences: Vec::new(), ..Append::new(Payload::Batches(batches), bytes, reply) };
-        self.place.send(Message::Append(append.into()));
+        self.mailbox.send(Message::Append(append.into()));
         PendingAppend::new(result)
     }
 
     /// Queues an append of `bytes`. From then on, the append runs to completion even if the caller stops waiting.
     pub(crate) fn send(self, payload: Payload, bytes: usize, acks: Acks) -> PendingAppend {
         let (reply, result) = AppendReply::new(acks, self.admitted);
-        self.place.send(Message::Append(Box::new(Append {
+        self.mailbox.send(Message::Append(Box::new(Append {
             redirect: self.redirect,
             is_in_order: self.is_in_order,
             known_partitions: self.known_partitions,

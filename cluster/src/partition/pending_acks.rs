@@ -38,6 +38,11 @@ impl PendingAcks {
         self.rejections.push_back(rejection);
     }
 
+    pub(super) fn shrink_to_fit(&mut self) {
+        self.queue.shrink_to_fit();
+        self.rejections.shrink_to_fit();
+    }
+
     /// Acknowledges the appends whose records all lie below the high watermark, and sends the rejections that depend
     /// only on such records.
     pub(super) fn release(&mut self, high_watermark: Offset, key_window_ms: impl Fn() -> i64) {

@@ -11,12 +11,13 @@ use tidegate_storage::{DiskPool, Store};
 use tidegate_types::producer_id::IDEMPOTENCY_KEY_IDS;
 use tidegate_types::time::ManualClock;
 use tidegate_types::{
-    Clock, Encoding, NodeId, PartitionIndex, ProducerSequence, RecordSetBuilder, Timestamp, TopicId, TopicName,
+    Clock, Encoding, Limits, NodeId, PartitionIndex, ProducerSequence, RecordSetBuilder, Timestamp, TopicId, TopicName,
 };
 use uuid::Uuid;
 
 use super::*;
 use crate::idempotence::MemoryLimit;
+use crate::limits::LimitKind;
 
 struct Fixture {
     partition: Arc<Partition>,
@@ -48,20 +49,14 @@ impl Fixture {
             links: super::replication::link::Links::none(),
             proposals: Arc::default(),
             limits: Arc::new(crate::limits::NodeLimits::new(&Limits::default(), 1)),
+            queue_size: (&Limits::default()).into(),
             urgent_trims: Limit::new(LimitKind::Trims, 1),
             role_changes: watch::Sender::new(0),
         };
         let reporter =
             crate::faults::Faults::new(Arc::clone(&clock) as _).reporter(TopicId::new(Uuid::nil()), id.clone());
-        let partition = Partition::start(
-            id,
-            &Assignment::sole_leader(LeaderEpoch::ZERO),
-            log,
-            config,
-            &Limits::default(),
-            context,
-            reporter,
-        );
+        let context = context.for_topic(&id.topic, &config);
+        let partition = Partition::start(id, &Assignment::sole_leader(LeaderEpoch::ZERO), log, context, reporter);
         Self { partition, pool, disk, clock, memory }
     }
 
@@ -136,4 +131,19 @@ async fn idle_partitions_drop_expired_keys() {
     tokio::time::timeout(Duration::from_secs(60), dropped).await.expect("the key is never dropped");
     assert!(fixture.partition.keys().find(producer_at(1).id).is_none());
     fixture.partition.close().await.unwrap();
+}
+
+/// The runtime has one thread, so the log task has finished its turn when the test gets the result of a job.
+#[tokio::test]
+async fn an_idle_partition_has_no_task_and_is_closed_with_its_last_handle() {
+    let Fixture { partition, .. } = Fixture::start();
+    for _ in 0..2 {
+        partition.with_log(|_| ()).await.unwrap();
+        assert!(partition.mailbox.is_parked());
+    }
+
+    let mut offsets = partition.watch();
+    drop(partition);
+    let closed = tokio::time::timeout(Duration::from_secs(60), offsets.wait_for(|_| false)).await;
+    assert!(closed.expect("the log is never closed").is_err());
 }

@@ -25,7 +25,7 @@ impl Partition {
     /// [`Error::Overloaded`] at the deadline.
     pub(crate) async fn trim_permits(&self, trims: &Limit, deadline: Instant) -> Result<Permits, Error> {
         let mut permits = Permits::default();
-        permits.wait(&self.segments, 1, deadline).await?;
+        permits.wait(&self.limits().segments, 1, deadline).await?;
         permits.wait(trims, 1, deadline).await?;
         Ok(permits)
     }
@@ -81,11 +81,11 @@ impl Partition {
         let offsets = self.watch();
         let config = Arc::clone(&self.config);
         let clock = Arc::clone(&self.context.clock);
-        let delay = Duration::from_millis(config.borrow().file_delete_delay_ms);
+        let delay = Duration::from_millis(config.get().file_delete_delay_ms);
         let id = self.id.clone();
         let expire = move |log: &mut PartitionLog| {
             // The config as it is now: it may have changed while the log was busy.
-            let policy = RetentionPolicy { hold, ..RetentionPolicy::from(&*config.borrow()) };
+            let policy = RetentionPolicy { hold, ..RetentionPolicy::from(&*config.get()) };
             let Some((expired, removed)) = log.expire(offsets.borrow().last_stable, &policy, clock.moment())? else {
                 return Ok(((), None));
             };
@@ -118,6 +118,7 @@ impl Partition {
             drop(permits);
 
             let tasks = partition.tasks.clone();
+            let delayed = partition.limits().delayed_removals.clone();
             let removals = partition.context.limits.of(LimitKind::FileRemovals).clone();
             // A handle would keep the partition open during the delay.
             drop(partition);
@@ -126,7 +127,7 @@ impl Partition {
                     // The caller may have stopped waiting.
                     let _ = reply.send(Ok(result));
                     if let Some(removed) = removed {
-                        tasks.delete(removed, delay, &removals).await;
+                        tasks.delete(removed, delay, &delayed, &removals).await;
                     }
                 }
                 Err(error) => _ = reply.send(Err(error)),

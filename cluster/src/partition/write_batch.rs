@@ -26,7 +26,7 @@ const OVERLAP_BYTES_MIN: usize = 64 << 10;
 /// The batches that one write appends to a log.
 #[derive(Debug)]
 pub(super) struct WriteBatch {
-    config: TopicConfig,
+    config: Arc<TopicConfig>,
     epoch: LeaderEpoch,
     /// The time for records of a `LogAppendTime` topic; `None` for other topics.
     append_time: Option<Timestamp>,
@@ -42,9 +42,9 @@ pub(super) struct WriteBatch {
 
 impl WriteBatch {
     /// Begins a write at `start`, the end of the log.
-    pub(super) fn new(start: Offset, epoch: LeaderEpoch, config: &TopicConfig, now: Timestamp) -> Self {
+    pub(super) fn new(start: Offset, epoch: LeaderEpoch, config: &Arc<TopicConfig>, now: Timestamp) -> Self {
         Self {
-            config: config.clone(),
+            config: Arc::clone(config),
             epoch,
             append_time: (config.timestamp_type == TimestampType::LogAppendTime).then_some(now),
             start,
@@ -240,7 +240,7 @@ mod tests {
             Payload::Records { set: set.finish(), producer: None }
         };
         let last = Offset::MAX.saturating_sub(1);
-        let mut write = WriteBatch::new(last, LeaderEpoch::ZERO, &TopicConfig::default(), Timestamp::from_millis(1));
+        let mut write = WriteBatch::new(last, LeaderEpoch::ZERO, &Arc::default(), Timestamp::from_millis(1));
         assert!(write.push(records(3), 1, &VecDeque::new()).is_err() && write.is_empty());
         assert!(write.push(records(1), 1, &VecDeque::new()).is_ok());
         assert_eq!(write.end(), Offset::MAX);

@@ -135,17 +135,19 @@ impl PartitionRegistry {
 
     /// Sends a topic's open partitions the leadership and config changes between its metadata `before` and `now`.
     async fn update(&self, slots: &Slots, before: &Topic, now: &Topic) {
-        let has_new_config = before.config != now.config;
+        let new_config = (before.config != now.config).then(|| Arc::new(now.config.clone()));
         for (index, partition) in slots.iter().filter_map(|(index, slot)| Some((*index, slot.partition()?))) {
-            if has_new_config {
-                partition.configure(now.config.clone());
+            // A topic may have thousands of partitions.
+            tokio::task::coop::consume_budget().await;
+            if let Some(config) = &new_config {
+                partition.configure(Arc::clone(config));
             }
             if let Some(assignment) = self.assignment(now, index) {
                 if self.assignment(before, index).as_ref() != Some(&assignment) {
-                    partition.set_role(assignment).await;
+                    partition.set_role(&assignment);
                 }
             } else if let Some(last) = Assignment::as_replica(now, index, self.config.node_id) {
-                partition.retire(last).await;
+                partition.retire(last);
             }
         }
     }

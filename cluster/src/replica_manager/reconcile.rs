@@ -19,7 +19,7 @@ use tidegate_types::{PartitionIndex, TopicPartition};
 use super::registry::{OpenTopic, PartitionRegistry, Slot, Slots, TopicSlots};
 use super::removal::remove_slowly;
 use crate::faults::FaultKind;
-use crate::partition::{Assignment, Partition, RoleChange};
+use crate::partition::{Assignment, Partition, RoleChange, TopicContext};
 use crate::stored::blocking;
 
 /// The number of logs that a running node creates or closes concurrently. This work mostly waits for syncs, and needs
@@ -118,10 +118,11 @@ impl PartitionRegistry {
 
         let is_starting = self.is_starting();
         let mut created = self.create_together(topic, &new).await;
+        let context = &self.context.for_topic(&topic.name, &topic.config);
         let mut opening = stream::iter(new)
             .map(|(index, assignment)| {
                 let log = created.remove(&index);
-                async move { (index, self.open_partition(topic, index, assignment, log, Attempt::First).await) }
+                async move { (index, self.open_partition(topic, context, index, assignment, log, Attempt::First).await) }
             })
             .buffer_unordered(if is_starting { self.config.recovery_threads.max(1) } else { AT_ONCE_MAX });
         let mut slots = Slots::new();
@@ -175,6 +176,7 @@ impl PartitionRegistry {
     async fn open_partition(
         &self,
         topic: &Arc<Topic>,
+        context: &TopicContext,
         index: PartitionIndex,
         assignment: Assignment,
         created: Option<OpenLog>,
@@ -210,9 +212,7 @@ impl PartitionRegistry {
                     reporter
                         .raise(FaultKind::ReplicaDamaged, "the compacted log has lost its leader epochs".to_owned());
                 }
-                let config = topic.config.clone();
-                let limits = &self.config.limits;
-                Slot::Open(Partition::start(id, &assignment, log, config, limits, self.context.clone(), reporter))
+                Slot::Open(Partition::start(id, &assignment, log, context.clone(), reporter))
             }
             Ok(Err(error)) => {
                 if reporter.raise(FaultKind::PartitionOffline, error.to_string()) {
@@ -286,7 +286,8 @@ impl PartitionRegistry {
         };
         let Some(assignment) = self.assignment(&known.topic, index) else { return };
 
-        let slot = self.open_partition(&known.topic, index, assignment, None, Attempt::Later).await;
+        let context = self.context.for_topic(&known.topic.name, &known.topic.config);
+        let slot = self.open_partition(&known.topic, &context, index, assignment, None, Attempt::Later).await;
         if slot.partition().is_some() {
             tracing::info!(topic = %known.topic.name, partition = %index, "the partition is open again");
         }

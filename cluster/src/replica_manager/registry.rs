@@ -189,6 +189,7 @@ impl PartitionRegistry {
             proposals: Arc::default(),
             urgent_trims: limits.of(LimitKind::Trims).sub_limit(),
             limits,
+            queue_size: (&config.limits).into(),
             role_changes: watch::Sender::new(0),
         };
         Ok(Arc::new(Self {

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::registry::{PartitionRegistry, Slot};
 use crate::faults::FaultKind;
 use crate::limits::{Limit, LimitKind, LimitStatus};
+use crate::partition::PartitionLimits;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A replica is stalled if it is out of sync and has copied nothing for this time.
@@ -131,8 +132,11 @@ impl PartitionRegistry {
 
         self.limits().all().for_each(&mut add);
         Limit::all_with_metrics().iter().for_each(&mut add);
+        // Report the sizes even if no partition has used its limits yet.
+        PartitionLimits::new(self.context.queue_size).all().into_iter().for_each(&mut add);
         for open in self.topics.load().values() {
-            open.slots.values().filter_map(|slot| slot.partition()).flat_map(|it| it.limits()).for_each(&mut add);
+            let used = open.slots.values().filter_map(|slot| slot.partition()?.used_limits());
+            used.flat_map(PartitionLimits::all).for_each(&mut add);
         }
         statuses
     }

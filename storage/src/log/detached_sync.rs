@@ -68,12 +68,17 @@ impl PartitionLog {
         self.is_writable() && self.detached_end == Some(self.log_end)
     }
 
+    /// Whether [`PartitionLog::take_detached_syncs`] has yet to collect the result of a background sync.
+    pub fn has_detached_sync(&self) -> bool {
+        self.is_writable() && self.detached_end.is_some()
+    }
+
     /// Advances [`PartitionLog::synced_end`] to reflect the background syncs that have finished. Does not block.
     ///
     /// # Errors
     /// [`Error::Poisoned`] if a background sync has failed.
     pub fn take_detached_syncs(&mut self) -> Result<(), Error> {
-        let Some(active) = self.active.as_ref().filter(|_| self.detached_end.is_some() && self.is_writable()) else {
+        let Some(active) = self.active.as_ref().filter(|_| self.has_detached_sync()) else {
             return Ok(());
         };
         match active.gate().progress() {

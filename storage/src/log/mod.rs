@@ -156,7 +156,7 @@ impl JournalUse {
     }
 
     fn clear_staged(&mut self) {
-        self.staged.clear();
+        self.staged = Vec::new();
         self.staged_bytes = 0;
     }
 }

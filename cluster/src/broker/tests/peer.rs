@@ -57,7 +57,7 @@ async fn an_old_leader_refuses_appends() {
     assert_eq!(until("the node follows", roles.next()).await, (FIRST, following));
     assert!(matches!(append().await, Err(Error::NotLeader { leader }) if leader == FOLLOWER.node_id));
 
-    partition.set_role(Assignment::sole_leader(LeaderEpoch::ZERO)).await;
+    partition.set_role(&Assignment::sole_leader(LeaderEpoch::ZERO));
     assert!(matches!(append().await, Err(Error::NotLeader { .. })));
     assert_eq!(partition.offsets().role, following);
     node.stop().await;

@@ -10,6 +10,7 @@
 mod transactions;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use tidegate_model::error::{Error, TransactionError};
 use tidegate_model::marker::Marker;
@@ -31,7 +32,7 @@ use crate::stored::append::{Acks, Append, AppendReceipt, AppendReply, DuplicateS
 /// The settings and current state, apart from the log, that the leader needs to accept or reject appends.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LeaderContext<'a> {
-    pub(super) config: &'a TopicConfig,
+    pub(super) config: &'a Arc<TopicConfig>,
     pub(super) bound_epochs: &'a BoundEpochs,
     /// The number of the topic's partitions.
     pub(super) partition_count: u32,
@@ -99,6 +100,12 @@ impl Leader {
 
     pub(super) fn push(&mut self, append: Append) {
         self.queue.push_back(append);
+    }
+
+    /// Frees the unused capacity of the queues, which may be large after a burst of appends.
+    pub(super) fn shrink_queues(&mut self) {
+        self.queue.shrink_to_fit();
+        self.pending.shrink_to_fit();
     }
 
     /// Whether any appends are waiting to be validated and written, or any written records still need a disk sync.

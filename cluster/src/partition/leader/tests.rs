@@ -67,7 +67,7 @@ impl Fixture {
 
     fn next_write(&mut self) -> WriteBatch {
         let context = LeaderContext {
-            config: &self.config,
+            config: &std::sync::Arc::new(self.config.clone()),
             bound_epochs: &self.bound_epochs,
             partition_count: 2,
             deleted_end: Offset::ZERO,

@@ -89,18 +89,16 @@ enum FollowError {
 impl Partition {
     /// Makes the replica leader or follower, or updates its in-sync replicas. Assignments from older epochs are
     /// ignored.
-    pub(crate) async fn set_role(self: &Arc<Self>, assignment: Assignment) {
-        // A partition that was closed needs no role.
-        let _ = self.mailbox.send(Message::Assign(assignment.clone().into())).await;
-        self.follow(&assignment);
+    pub(crate) fn set_role(self: &Arc<Self>, assignment: &Assignment) {
+        self.mailbox.send(Message::Assign(assignment.clone().into()));
+        self.follow(assignment);
     }
 
     /// Tells this node's replica who the new leader is, after a reassignment has removed the replica from the
     /// partition. If the replica was the leader, it can then hand over its leadership. It does not start following the
     /// new leader.
-    pub(crate) async fn retire(&self, last: Assignment) {
-        // A partition that was closed needs no role.
-        let _ = self.mailbox.send(Message::Assign(last.into())).await;
+    pub(crate) fn retire(&self, last: Assignment) {
+        self.mailbox.send(Message::Assign(last.into()));
     }
 
     /// After a reassignment removes this replica, waits until the replica has [handed over](super::hand_over) its
@@ -180,7 +178,7 @@ impl Follower {
             // Do not report a single lost message as an interruption, because the leader can still hand over.
             if backoff > BACKOFF_MIN || !matches!(error, FollowError::Call(_)) {
                 // The next attempt finds out whether the partition is closed.
-                let _ = self.tell(Message::Interrupted(Some(self.epoch))).await;
+                let _ = self.tell(Message::Interrupted(Some(self.epoch)));
             }
             tokio::time::sleep(match error {
                 FollowError::Closed => return,
@@ -226,7 +224,7 @@ impl Follower {
     ) -> Result<Infallible, FollowError> {
         self.truncate().await?;
         self.partition()?.reporter.clear(FaultKind::ReplicaDiverged);
-        self.tell(Message::Interrupted(None)).await?;
+        self.tell(Message::Interrupted(None))?;
         let mut permit = if *has_begun { None } else { self.acquire_permit().await? };
 
         let mut known = KnownOffsets::default();
@@ -479,7 +477,7 @@ impl Follower {
     /// Appends the batches that were fetched at offset `from`. If the log no longer ends there, the batches are
     /// dropped, because the missing offsets would be mistaken for a gap left by compaction.
     async fn append(&self, from: Offset, batches: Vec<SequencedBatch>, age_ms: u64) -> Result<(), FollowError> {
-        let syncs = self.partition()?.config.borrow().durability == Durability::Fsync;
+        let syncs = self.partition()?.config.get().durability == Durability::Fsync;
         let synced = batches.first().zip(batches.last()).filter(|_| syncs).map(|(first, last)| SyncedAppend {
             first: first.header.first_offset(),
             end: last.header.last_offset().checked_add(1).unwrap_or(Offset::MAX),
@@ -500,20 +498,20 @@ impl Follower {
     async fn follow_offsets(&self, log_start: Offset, high_watermark: Offset) -> Result<(), FollowError> {
         let partition = self.partition()?;
         let progress = ReplicaProgress::Leader { epoch: self.epoch, log_start, high_watermark };
-        self.tell(Message::Replica(progress.into())).await?;
+        self.tell(Message::Replica(progress.into()))?;
         if log_start > partition.reader.log_start() {
             let context = &partition.context;
             let trims =
                 if partition.is_out_of_sync() { context.limits.of(LimitKind::Trims) } else { &context.urgent_trims };
             let permits = Box::pin(partition.trim_permits(trims, Instant::now() + TRIM_WAIT)).await?;
             partition.trim(log_start.get(), permits).await?;
-            self.tell(Message::Replica(progress.into())).await?;
+            self.tell(Message::Replica(progress.into()))?;
         }
         Ok(())
     }
 
-    async fn tell(&self, message: Message) -> Result<(), FollowError> {
-        self.partition()?.mailbox.send(message).await.map_err(|_| FollowError::Closed)
+    fn tell(&self, message: Message) -> Result<(), FollowError> {
+        self.partition()?.mailbox.send(message).then_some(()).ok_or(FollowError::Closed)
     }
 
     fn partition(&self) -> Result<Arc<Partition>, FollowError> {

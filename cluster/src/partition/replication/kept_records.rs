@@ -77,7 +77,7 @@ impl Partition {
             is_empty: log_end <= self.reader.log_start(),
             has_all: log_end >= leaders_high_watermark,
         };
-        let retention = Duration::from_millis(self.config.borrow().delete_retention_ms.unsigned_abs());
+        let retention = Duration::from_millis(self.config.get().delete_retention_ms.unsigned_abs());
         self.continuity.lock().note(fetch, retention)
     }
 

@@ -49,7 +49,7 @@ impl Partition {
                 let is_full = problem == Some(FollowerProblem::DiskFull);
                 let report = FollowerReport { ends, log_start: known.log_start, is_full, added_by };
                 let progress = ReplicaProgress::Follower { epoch, follower, report };
-                if self.mailbox.send(Message::Replica(progress.into())).await.is_err() {
+                if !self.mailbox.send(Message::Replica(progress.into())) {
                     return Some(ReplicaResponse::NotLeading);
                 }
                 if report.is_full {
@@ -97,7 +97,7 @@ impl Partition {
         let is_urgent = |now: &PartitionOffsets| !now.is_source(epoch) || now.log_end > ends.log_end;
         let has_news = |now: &PartitionOffsets| {
             // A follower that syncs after a change of the durability reports that with its next fetch.
-            let will_sync = ends.synced_end < ends.log_end && self.config.borrow().durability == Durability::Fsync;
+            let will_sync = ends.synced_end < ends.log_end && self.config.get().durability == Durability::Fsync;
             will_sync
                 || now.high_watermark.get() > known.high_watermark
                 || self.reader.log_start().get() > known.log_start
