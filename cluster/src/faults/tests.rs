@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidegate_model::metadata::image::Topic;
+use tidegate_model::metadata::image::{PartitionList, Topic};
 use tidegate_types::time::ManualClock;
 use tidegate_types::{TopicConfig, TopicName};
 use uuid::Uuid;
@@ -13,7 +13,7 @@ fn topic(name: &str, id: u128) -> Arc<Topic> {
     Arc::new(Topic {
         id: TopicId::new(Uuid::from_u128(id)),
         name: TopicName::new(name).unwrap(),
-        partitions: Vec::new(),
+        partitions: PartitionList::default(),
         replication_factor: 1,
         overrides: BTreeMap::new(),
         config: TopicConfig::default(),

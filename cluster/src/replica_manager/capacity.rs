@@ -35,7 +35,7 @@ impl ReplicaCounts {
     pub(crate) fn on(node: NodeId, image: &MetadataImage) -> Self {
         let mut counts = Self::default();
         for topic in image.topics.values() {
-            let count = topic.partitions.iter().filter(|state| state.replicas.contains(&node)).count();
+            let count = topic.partitions.on_node(node).count();
             counts.total += count;
             if count > 0 && !topic.name.is_internal() {
                 *counts.by_owner.entry(topic.owner.clone().unwrap_or(Principal::ANONYMOUS)).or_default() += count;

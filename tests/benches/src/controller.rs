@@ -47,11 +47,11 @@ impl Controller {
         let mut stored_bytes = 0;
         for command in commands {
             // A node's readers hold the last image, so each change copies it.
-            let before = self.state.clone();
+            let _published = self.state.image().clone();
             self.index += 1;
             let applied = self.state.apply(self.index, command);
             ensure!(matches!(applied.outcome, CommandResult::Done { .. }), "{:?}", applied.outcome);
-            let batch = self.sum.update(&before, &self.state, applied.changed);
+            let batch = self.sum.update(&self.state, applied.changed);
             stored_bytes += batch.puts.iter().map(|(key, record)| key.encode().len() + record.len()).sum::<usize>();
             stored_bytes += batch.deletes.iter().map(|key| key.encode().len()).sum::<usize>();
         }

@@ -49,7 +49,7 @@ impl StateMachine {
             Ok((state, sum, progress))
         })
         .await?;
-        let (published, _) = watch::channel(published(&state, sum, &progress));
+        let (published, _) = watch::channel(published(&state, &sum, &progress));
         Ok(Self { kv, state, sum, progress, published })
     }
 
@@ -59,7 +59,7 @@ impl StateMachine {
     }
 
     fn publish(&self) {
-        self.published.send_replace(published(&self.state, self.sum, &self.progress));
+        self.published.send_replace(published(&self.state, &self.sum, &self.progress));
     }
 
     fn apply_one(&mut self, entry: Entry<TypeConfig>, changed: &mut BTreeSet<MetadataKey>) -> CommandResult {
@@ -98,7 +98,7 @@ fn report(effect: &Effect) {
     }
 }
 
-fn published(state: &MetadataState, sum: RecordSum, progress: &StoredRaftState) -> VersionedImage {
+fn published(state: &MetadataState, sum: &RecordSum, progress: &StoredRaftState) -> VersionedImage {
     let version = progress.last_applied.map_or(0, |id| id.index);
     VersionedImage { version, image: Arc::clone(state.image()), record_sum: sum.get() }
 }
@@ -122,10 +122,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let before = self.state.clone();
         let mut changed = BTreeSet::new();
         let outcomes = entries.into_iter().map(|entry| self.apply_one(entry, &mut changed)).collect();
-        let batch = with_progress(self.sum.update(&before, &self.state, changed), &self.progress);
+        let batch = with_progress(self.sum.update(&self.state, changed), &self.progress);
         let written = blocking(&self.kv, move |kv| kv.write_metadata(batch)).await;
         written.map_err(|failure| failure.on(ErrorSubject::StateMachine, ErrorVerb::Write))?;
         // A proposer that gets its result must find the change in the image.
@@ -155,7 +154,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let state = MetadataState::from_snapshot(&data).map_err(|error| failed(error.into()))?;
         let progress = StoredRaftState { last_applied: meta.last_log_id, membership: meta.last_membership.clone() };
         let mut sum = RecordSum::default();
-        let batch = with_progress(sum.update(&MetadataState::default(), &state, state.keys()), &progress);
+        let batch = with_progress(sum.update(&state, state.keys()), &progress);
         let stored = stored_snapshot(meta, data);
         blocking(&self.kv, move |kv| kv.replace_metadata(batch, &stored)).await.map_err(failed)?;
         self.state = state;

@@ -16,6 +16,7 @@ use super::election::ElectionState;
 pub use super::growth::{EarlierCount, Growth};
 use super::history::{RetiredNames, TopicHistory};
 pub use super::node::{KafkaAddress, Node, NodeProcess, NodeState, Roles};
+pub use super::partition_list::PartitionList;
 pub use super::producers::{BoundEpochs, Producer, Producers};
 pub use super::producers::{owner_and_name, stored_name};
 use super::queue::{PARTITIONS_PER_QUEUE, QUEUES_MAX, QueueDefinition};
@@ -237,7 +238,7 @@ pub struct Topic {
     pub id: TopicId,
     pub name: TopicName,
     /// The partitions, by index. Versions of a topic share the partitions that have not changed between them.
-    pub partitions: Vec<Arc<PartitionState>>,
+    pub partitions: PartitionList,
     /// The number of replicas that each partition should have.
     pub replication_factor: u16,
     /// The configs that are set on the topic itself, as text.

@@ -199,7 +199,7 @@ mod tests {
             let topic = Topic {
                 id: TopicId::new(uuid::Uuid::nil()),
                 name: name.clone(),
-                partitions: vec![],
+                partitions: Default::default(),
                 replication_factor: 1,
                 overrides: std::collections::BTreeMap::new(),
                 config: TopicConfig::default(),

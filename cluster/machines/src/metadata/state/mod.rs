@@ -18,7 +18,9 @@ use std::sync::Arc;
 
 use tidegate_model::metadata::command::{Command, CommandRejection, CommandResult};
 use tidegate_model::metadata::history::HistoryChange;
-use tidegate_model::metadata::image::{ClusterSecret, Growth, MetadataImage, Node, PartitionState, Producer, Topic};
+use tidegate_model::metadata::image::{
+    ClusterSecret, Growth, MetadataImage, Node, PartitionList, PartitionState, Producer, Topic,
+};
 use tidegate_model::security::AccountChange;
 use tidegate_model::security::principal::Principal;
 use tidegate_storage::kv::MetadataKey;
@@ -125,8 +127,7 @@ impl MetadataState {
             Cmd::AlterHistory { id, change } => changes.add(self.alter_history(*id, change)?),
             Cmd::AgeLeaderEpochs { now } => self.age_leader_epochs(*now, changes),
             Cmd::AlterTopic { id, partition_count, added, added_at, ends, set, unset } => {
-                self.alter_topic(*id, *partition_count, (added, *added_at, ends), (set, unset), changes)?;
-                self.settle_topic(*id, self.indexes_where(*id, |_| true), changes, |_, _, _| None);
+                self.alter_topic(*id, *partition_count, (added, *added_at, ends), (set, unset), changes)?
             }
             Cmd::DeleteTopic { id } => self.delete_topic(*id, changes)?,
             Cmd::AlterInSync { changes: wanted } => self.alter_in_sync(wanted, changes),
@@ -266,7 +267,7 @@ impl MetadataState {
         Topic {
             id,
             name: name.clone(),
-            partitions: Vec::new(),
+            partitions: PartitionList::default(),
             replication_factor: 0,
             overrides: overrides.clone(),
             config: records::typed(&self.image.topic_defaults, overrides),
@@ -285,7 +286,7 @@ impl MetadataState {
         changes: &mut Changes,
     ) -> Result<(), CommandRejection> {
         Arc::make_mut(&mut topic.history).first_epoch = self.first_epoch(&topic, saved_id.is_some());
-        topic.partitions = self.new_partitions(assignments, &topic)?;
+        topic.partitions = self.new_partitions(assignments, &topic)?.into_iter().collect();
         // The id is checked too, because a command that was sent twice must not create two topics.
         if self.image.topics.contains_key(&topic.name) || self.names.contains_key(&topic.id) {
             return Err(CommandRejection::TopicExists);
@@ -320,14 +321,18 @@ impl MetadataState {
                 return Err(CommandRejection::PartitionsChanged { actual: topic.partition_count() });
             }
             self.check_growth_of_queues(&topic, added.len())?;
-            topic.partitions.extend(self.new_partitions(added, &topic)?);
+            let new = self.new_partitions(added, &topic)?;
+            topic.partitions = topic.partitions.iter().cloned().chain(new).collect();
             changes.keys.extend(partition_keys(id, partition_count..topic.partition_count()));
             if let Some(now) = added_at {
                 topic.growth.note(partition_count, now, ends.to_vec());
             }
         }
+
+        let indexes = (0..topic.partition_count()).map(PartitionIndex::new);
         changes.add(MetadataKey::Topic(id));
         self.put_topic(Arc::new(topic));
+        self.settle_topic(id, indexes, changes, |_, _, _| None);
         Ok(())
     }
 
@@ -449,12 +454,16 @@ fn set_leader_epochs(
     changes: &mut Changes,
     epoch_of: impl Fn(&PartitionState) -> Option<LeaderEpoch>,
 ) {
-    for index in 0..topic.partition_count() {
-        let partition: &PartitionState = &topic.partitions[index as usize];
-        if let Some(epoch) = epoch_of(partition).filter(|epoch| *epoch != partition.leader_epoch) {
-            Arc::make_mut(&mut Arc::make_mut(topic).partitions[index as usize]).leader_epoch = epoch;
-            changes.add(MetadataKey::Partition(topic.id, PartitionIndex::new(index)));
+    let mut replaced = Vec::new();
+    for (index, partition) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
+        if let Some(leader_epoch) = epoch_of(partition).filter(|epoch| *epoch != partition.leader_epoch) {
+            replaced.push((index, PartitionState { leader_epoch, ..PartitionState::clone(partition) }));
+            changes.add(MetadataKey::Partition(topic.id, index));
         }
+    }
+
+    if !replaced.is_empty() {
+        Arc::make_mut(topic).partitions.replace(replaced);
     }
 }
 

@@ -184,7 +184,7 @@ impl MetadataState {
     }
 
     fn check_no_replicas(&self, node_id: NodeId) -> Result<(), CommandRejection> {
-        match self.image.partitions().filter(|(.., partition)| partition.replicas.contains(&node_id)).count() {
+        match self.image.topics.values().flat_map(|topic| topic.partitions.on_node(node_id)).count() {
             0 => Ok(()),
             partitions => Err(CommandRejection::NodeHasReplicas { node_id, partitions }),
         }

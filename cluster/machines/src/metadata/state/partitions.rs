@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tidegate_model::metadata::command::{CommandRejection, InSyncChange, LogReport, PartitionId, RequestedElection};
 use tidegate_model::metadata::election::{INTACT_REPLICAS_MIN, LossRisk};
-use tidegate_model::metadata::image::{PartitionMove, PartitionState, Reassignment, Topic};
+use tidegate_model::metadata::image::{MetadataImage, Node, PartitionMove, PartitionState, Reassignment, Topic};
 use tidegate_storage::kv::MetadataKey;
 use tidegate_types::{LeaderEpoch, NodeId, PartitionIndex, TopicConfig, TopicId, TopicPartition};
 
@@ -143,9 +143,7 @@ impl MetadataState {
                 self.settle_topic(id, wanted.into_keys(), changes, |_, _, _| Some(kind));
             }
         } else {
-            for id in self.topic_ids() {
-                self.settle_topic(id, self.indexes_where(id, |_| true), changes, |_, _, _| Some(kind));
-            }
+            self.settle_topics(|topic| indexes_where(topic, |_| true), changes, |_, _, _| Some(kind));
         }
     }
 
@@ -239,9 +237,13 @@ impl MetadataState {
         &mut self,
         node_id: NodeId,
         changes: &mut Changes,
-        edit: impl FnMut(&Rules<'_>, PartitionId, &mut PartitionState),
+        mut edit: impl FnMut(&Rules<'_>, PartitionId, &mut PartitionState),
     ) {
-        self.settle_where(|partition| partition.replicas.contains(&node_id), changes, edit);
+        let select = |topic: &Topic| Vec::from_iter(topic.partitions.on_node(node_id));
+        self.settle_topics(select, changes, |rules, id, partition| {
+            edit(rules, id, partition);
+            None
+        });
     }
 
     /// Calls `edit` for every partition that `is_meant` selects, and then applies the election rules to the partition.
@@ -251,78 +253,98 @@ impl MetadataState {
         changes: &mut Changes,
         mut edit: impl FnMut(&Rules<'_>, PartitionId, &mut PartitionState),
     ) {
-        for id in self.topic_ids() {
-            let indexes = self.indexes_where(id, &is_meant);
-            self.settle_topic(id, indexes, changes, |rules, index, partition| {
-                edit(rules, (id, index), partition);
-                None
-            });
+        let select = |topic: &Topic| indexes_where(topic, &is_meant);
+        self.settle_topics(select, changes, |rules, id, partition| {
+            edit(rules, id, partition);
+            None
+        });
+    }
+
+    /// Calls [`settle`] for each topic, with the partitions that `select` returns.
+    fn settle_topics(
+        &mut self,
+        select: impl Fn(&Topic) -> Vec<PartitionIndex>,
+        changes: &mut Changes,
+        mut edit: impl FnMut(&Rules<'_>, PartitionId, &mut PartitionState) -> Option<RequestedElection>,
+    ) {
+        let MetadataImage { nodes, topics, .. } = self.image_mut();
+        for topic in topics.values_mut() {
+            let id = topic.id;
+            let indexes = select(topic);
+            settle(nodes, topic, indexes, changes, |rules, index, partition| edit(rules, (id, index), partition));
         }
     }
 
-    /// The partitions of a topic that `is_meant` selects.
-    pub(super) fn indexes_where(&self, id: TopicId, is_meant: impl Fn(&PartitionState) -> bool) -> Vec<PartitionIndex> {
-        let Some(topic) = self.topic(id) else { return Vec::new() };
-        let partitions = (0..).map(PartitionIndex::new).zip(&topic.partitions);
-        partitions.filter_map(|(index, partition)| is_meant(partition).then_some(index)).collect()
-    }
-
-    /// Calls `edit` for each of these distinct partitions of a topic, and then applies the election rules, including
-    /// any election that `edit` requests. Every changed partition gets a new partition epoch.
-    ///
-    /// The other partitions need no visit, because every command settles the partitions that it can affect, and
-    /// applying the rules a second time changes nothing.
+    /// Calls [`settle`] for one topic, if the topic exists.
     pub(super) fn settle_topic(
         &mut self,
         id: TopicId,
         indexes: impl IntoIterator<Item = PartitionIndex>,
         changes: &mut Changes,
-        mut edit: impl FnMut(&Rules<'_>, PartitionIndex, &mut PartitionState) -> Option<RequestedElection>,
+        edit: impl FnMut(&Rules<'_>, PartitionIndex, &mut PartitionState) -> Option<RequestedElection>,
     ) {
-        let Some(topic) = self.topic(id) else { return };
-        let rules = self.rules(&topic.config);
-        let mut replaced = Vec::new();
-        for index in indexes {
-            let Some(before) = topic.partition(index) else { continue };
-            let mut partition = before.clone();
-            let requested = edit(&rules, index, &mut partition);
-            let is_accepted_loss = partition.election.unclean_epoch == Some(partition.leader_epoch)
-                && partition.leader_epoch != before.leader_epoch;
-            let kind = rules.settle(&mut partition, requested).or(is_accepted_loss.then_some(ElectionKind::Unclean));
-            if let (Some(kind), Some(leader)) = (kind, partition.leader) {
-                changes.effects.push(Effect::Elected {
-                    partition: TopicPartition { topic: topic.name.clone(), partition: index },
-                    leader,
-                    kind,
-                });
-            }
-            if partition != *before {
-                partition.partition_epoch = before.partition_epoch + 1;
-                changes.effects.extend(in_sync_effects(&before.in_sync, &partition.in_sync));
-                replaced.push((index, Arc::new(partition)));
-            }
+        let Some(name) = self.names.get(&id) else { return };
+        let MetadataImage { nodes, topics, .. } = Arc::make_mut(&mut self.image);
+        if let Some(topic) = topics.get_mut(name) {
+            settle(nodes, topic, indexes, changes, edit);
         }
-        if replaced.is_empty() {
-            return;
-        }
+    }
+}
 
-        let mut topic = Topic::clone(topic);
-        for (index, partition) in replaced {
-            topic.partitions[index.get() as usize] = partition;
-            changes.add(MetadataKey::Partition(id, index));
+/// Calls `edit` for each of these distinct partitions of a topic, and then applies the election rules, including any
+/// election that `edit` requests. Every changed partition gets a new partition epoch. The topic is copied only if a
+/// partition changes.
+///
+/// The other partitions need no visit, because every command settles the partitions that it can affect, and applying
+/// the rules a second time changes nothing.
+fn settle(
+    nodes: &BTreeMap<NodeId, Node>,
+    topic: &mut Arc<Topic>,
+    indexes: impl IntoIterator<Item = PartitionIndex>,
+    changes: &mut Changes,
+    mut edit: impl FnMut(&Rules<'_>, PartitionIndex, &mut PartitionState) -> Option<RequestedElection>,
+) {
+    let rules = Rules { nodes, config: &topic.config };
+    let mut replaced = Vec::new();
+    for index in indexes {
+        let Some(before) = topic.partition(index) else { continue };
+        let mut partition = before.clone();
+        let requested = edit(&rules, index, &mut partition);
+        let is_accepted_loss = partition.election.unclean_epoch == Some(partition.leader_epoch)
+            && partition.leader_epoch != before.leader_epoch;
+        let kind = rules.settle(&mut partition, requested).or(is_accepted_loss.then_some(ElectionKind::Unclean));
+        if let (Some(kind), Some(leader)) = (kind, partition.leader) {
+            changes.effects.push(Effect::Elected {
+                partition: TopicPartition { topic: topic.name.clone(), partition: index },
+                leader,
+                kind,
+            });
         }
-        let fewest = topic.partitions.iter().map(|partition| partition.settled_replicas().len()).min().unwrap_or(1);
-        let replication_factor = u16::try_from(fewest).unwrap_or(u16::MAX);
-        if replication_factor != topic.replication_factor {
-            topic.replication_factor = replication_factor;
-            changes.add(MetadataKey::Topic(id));
+        if partition != *before {
+            partition.partition_epoch = before.partition_epoch + 1;
+            changes.effects.extend(in_sync_effects(&before.in_sync, &partition.in_sync));
+            changes.add(MetadataKey::Partition(topic.id, index));
+            replaced.push((index, partition));
         }
-        self.image_mut().topics.insert(topic.name.clone(), Arc::new(topic));
+    }
+    if replaced.is_empty() {
+        return;
     }
 
-    fn topic_ids(&self) -> Vec<TopicId> {
-        self.names.keys().copied().collect()
+    let topic = Arc::make_mut(topic);
+    topic.partitions.replace(replaced);
+
+    let replication_factor = u16::try_from(topic.partitions.fewest_replicas()).unwrap_or(u16::MAX);
+    if replication_factor != topic.replication_factor {
+        topic.replication_factor = replication_factor;
+        changes.add(MetadataKey::Topic(topic.id));
     }
+}
+
+/// The partitions of a topic that `is_meant` selects.
+fn indexes_where(topic: &Topic, is_meant: impl Fn(&PartitionState) -> bool) -> Vec<PartitionIndex> {
+    let partitions = (0..).map(PartitionIndex::new).zip(&topic.partitions);
+    partitions.filter_map(|(index, partition)| is_meant(partition).then_some(index)).collect()
 }
 
 /// Whether a move can be cancelled without losing acknowledged records. Cancelling deletes the new replicas, or all

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tidegate_model::metadata::image::MetadataImage;
+use tidegate_model::metadata::image::{MetadataImage, Topic};
 use tidegate_model::metadata::version;
 use tidegate_model::security::AuditOutbox;
 use tidegate_storage::kv::MetadataKey;
@@ -30,9 +30,7 @@ impl MetadataState {
             }
             MetadataKey::Account(key) => self.image.accounts.record(key).map(|record| codec::encode(&record)),
             MetadataKey::Queue(name) => self.image.queues.get(name.as_str()).map(codec::encode),
-            MetadataKey::Partition(id, index) => {
-                self.topic(*id)?.partition(*index).map(|partition| codec::encode(&PartitionRecord::from(partition)))
-            }
+            MetadataKey::Partition(id, index) => partition_record(self.topic(*id)?, *index),
         }
     }
 
@@ -144,6 +142,11 @@ impl MetadataState {
         }
         Ok(state)
     }
+}
+
+/// Encodes the record of a partition; `None` if the topic has no such partition.
+pub(super) fn partition_record(topic: &Topic, index: PartitionIndex) -> Option<Vec<u8>> {
+    topic.partition(index).map(|partition| codec::encode(&PartitionRecord::from(partition)))
 }
 
 /// Decodes the partition records of a topic. Fails if their indexes have a gap.

@@ -18,7 +18,7 @@ impl Store {
     /// Stores the result of a command. Checks that the command has reported no unchanged partition, and has left no
     /// partition that the election rules would change.
     pub(super) fn write(&mut self, state: &MetadataState, changed: Vec<MetadataKey>) {
-        let batch = self.sum.update(&self.state, state, changed);
+        let batch = self.sum.update(state, changed);
         for key in batch.deletes {
             self.records.remove(&key);
         }
@@ -54,14 +54,14 @@ fn a_fenced_node_changes_only_its_partitions() {
     let applied = state.apply(5, &Command::FenceNode { node_id: node(1), since: 2 });
     assert_eq!(applied.changed, [MetadataKey::Node(node(1)), partition_key(1, 1), partition_key(1, 3)]);
     assert!(Arc::ptr_eq(&before.image.topics["t"].partitions[0], &state.image.topics["t"].partitions[0]));
-    assert_ne!(RecordSum::of(&before), RecordSum::of(&state));
+    assert_ne!(RecordSum::of(&before).get(), RecordSum::of(&state).get());
 }
 
 /// The sum depends on which record is stored under which key.
 #[test]
 fn swapped_partitions_have_another_sum() {
     let sum = |first: u64, second: u64| {
-        RecordSum::of(&after(&[register(1), register(2), create(1, "t", &[&[first], &[second]])]))
+        RecordSum::of(&after(&[register(1), register(2), create(1, "t", &[&[first], &[second]])])).get()
     };
     assert_ne!(sum(1, 2), sum(2, 1));
 }
