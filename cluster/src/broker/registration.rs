@@ -193,9 +193,10 @@ impl Broker {
     /// Resigns the leadership of partitions whose logs on this node are damaged or have failed, or whose disk is
     /// stalled or full.
     pub(super) async fn resign(self) {
+        let mut scanned = None;
         loop {
             sleep(RESIGN_INTERVAL).await;
-            let partitions = self.partitions().resignations();
+            let partitions = self.partitions().resignations(&mut scanned);
             if !partitions.is_empty() {
                 tracing::warn!(
                     partitions = partitions.len(),

@@ -262,6 +262,11 @@ impl Faults {
         self.lock().partitions.contains_key(&(kind, topic, partition))
     }
 
+    /// Whether any partition has a health problem of a kind for which `is_wanted` returns true.
+    pub(crate) fn has_any(&self, is_wanted: impl Fn(FaultKind) -> bool) -> bool {
+        self.lock().partitions.keys().any(|(kind, ..)| is_wanted(*kind))
+    }
+
     /// The partitions that currently have this kind of health problem.
     pub(crate) fn partitions_with(&self, kind: FaultKind) -> Vec<(TopicId, PartitionIndex)> {
         self.lock()

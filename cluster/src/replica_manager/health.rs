@@ -12,11 +12,13 @@ use tidegate_types::LeaderEpoch;
 
 use super::lag::ReplicaLag;
 use super::registry::PartitionRegistry;
-use crate::faults::{Availability, Fault, FaultKind};
+use crate::faults::{Fault, FaultKind};
 use crate::partition::RoleChange;
 
 /// The interval at which the free disk space is measured, and the shortest at which the metrics are set.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The faults of a log that is damaged or has failed.
+const BROKEN: [FaultKind; 3] = [FaultKind::PartitionOffline, FaultKind::PartitionReadOnly, FaultKind::ReplicaDamaged];
 
 impl PartitionRegistry {
     /// Lists this node's health problems, such as a failed log or a full disk. Also lists partitions anywhere in the
@@ -38,8 +40,16 @@ impl PartitionRegistry {
     /// damaged or has failed resigns if another replica is in sync. A leader whose disk is full or stalled resigns if
     /// `min.insync.replicas` is met without that leader. A leader that has already stepped down locally is always
     /// listed.
-    pub(crate) fn resignations(&self) -> Vec<(PartitionId, LeaderEpoch)> {
+    ///
+    /// `scanned` lets the next call skip the scan of all partitions, if this one finds nothing and no role changes.
+    pub(crate) fn resignations(&self, scanned: &mut Option<u64>) -> Vec<(PartitionId, LeaderEpoch)> {
         let is_full = self.store.why_full().is_some();
+        let role_changes = *self.context.role_changes.borrow();
+        let has_faults = self.faults.has_any(|kind| BROKEN.contains(&kind) || kind == FaultKind::DiskStalled);
+        if *scanned == Some(role_changes) && !is_full && !has_faults {
+            return Vec::new();
+        }
+
         let mut resignations = Vec::new();
         for (id, open) in self.topics.load().iter() {
             for (index, slot) in &open.slots {
@@ -55,15 +65,13 @@ impl PartitionRegistry {
                 // minimum.
                 let is_spared = state.in_sync.len() > state.in_sync_min(&open.topic.config)
                     && (is_full || has_fault(FaultKind::DiskStalled));
-                let is_broken = || {
-                    self.faults.availability(*id, *index) != Availability::Online
-                        || has_fault(FaultKind::ReplicaDamaged)
-                };
+                let is_broken = || BROKEN.into_iter().any(has_fault);
                 if has_resigned || is_spared || (state.in_sync.len() > 1 && is_broken()) {
                     resignations.push(((*id, *index), state.leader_epoch));
                 }
             }
         }
+        *scanned = resignations.is_empty().then_some(role_changes);
         resignations
     }
 
