@@ -85,7 +85,8 @@ impl Receiver for LogTask {
                 LogSlot::Lost => None,
             };
             let is_syncing = matches!(&self.log, LogSlot::Idle(log) if log.has_detached_sync());
-            if !is_busy && !is_syncing && wake_at.is_none() {
+            // A queued append refers to the node, so a parked task with such an append would be a reference cycle.
+            if !is_busy && !is_syncing && wake_at.is_none() && !self.leader.has_work() {
                 self.leader.shrink_queues();
                 self.jobs.shrink_to_fit();
                 let Some(unparked) = inbox.park(self) else { return };

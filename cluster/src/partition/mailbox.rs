@@ -3,8 +3,8 @@
 //! A log task that has nothing to wait for *parks*: it leaves its state in the mailbox and ends, so that an idle
 //! partition needs no memory for a task. The next message starts a new task with that state.
 //!
-//! The mailbox has no limit of its own. Appends and markers hold permits while they are queued, and the senders of other
-//! messages wait for a result or for the network before they send again.
+//! The mailbox has no limit of its own. Appends, markers and the jobs of clients hold permits until they have run. The
+//! task handles all other messages as they arrive, even while the disk is busy.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -165,6 +165,10 @@ impl<R: Receiver> Mailbox<R> {
             Phase::Running(None) | Phase::Closed => {}
         }
         true
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        matches!(self.state.lock().phase, Phase::Closed)
     }
 
     #[cfg(test)]

@@ -271,7 +271,7 @@ impl Partition {
     }
 
     fn slot(&self, admitted: Permits) -> Result<AppendSlot, Error> {
-        if !self.is_open() {
+        if self.mailbox.is_closed() {
             return Err(Error::LeaderUnavailable);
         }
         Ok(AppendSlot {
@@ -321,7 +321,7 @@ impl Partition {
     pub(crate) async fn find_key(&self, ids: &[i64], partition_count: u32) -> Result<Option<i64>, Error> {
         if self.checked_partitions.load(Ordering::Acquire) < partition_count {
             // A write that was decided before the change may be in progress.
-            self.with_log(|_| ()).await?;
+            self.with_log_counted(|_| ()).await?;
             self.checked_partitions.fetch_max(partition_count, Ordering::Release);
         }
 
@@ -358,6 +358,23 @@ impl Partition {
         job: impl FnOnce(&mut PartitionLog) -> T + Send + 'static,
     ) -> Result<T, Error> {
         self.with_log_synced(None, job).await
+    }
+
+    /// Like [`Partition::with_log`], but counts `job` as a queued request until it has run. Use this if the caller may
+    /// stop waiting and try again, because its jobs would otherwise pile up behind a stalled disk.
+    ///
+    /// # Errors
+    /// Also [`Error::Overloaded`].
+    pub(crate) async fn with_log_counted<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut PartitionLog) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let permit = self.limits().queue.requests.admit(1)?;
+        let counted = move |log: &mut PartitionLog| {
+            let _permit = permit;
+            job(log)
+        };
+        self.with_log(counted).await
     }
 
     /// Runs `job` with the log on a disk thread, like [`Partition::with_log`]. If `synced` is set, also syncs the

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tidegate_model::metadata::image::VersionedImage;
 use tidegate_storage::io::{Failure, FaultPlan, Faulty, Operation};
 use tidegate_storage::{DiskPool, Store};
@@ -146,4 +147,32 @@ async fn an_idle_partition_has_no_task_and_is_closed_with_its_last_handle() {
     drop(partition);
     let closed = tokio::time::timeout(Duration::from_secs(60), offsets.wait_for(|_| false)).await;
     assert!(closed.expect("the log is never closed").is_err());
+}
+
+/// A request must fail as a whole if one of its partitions is closing.
+#[tokio::test]
+async fn a_closing_partition_reserves_no_capacity() {
+    let fixture = Fixture::start();
+    let held = fixture.hold_disk();
+    assert!(fixture.partition.close().now_or_never().is_none());
+    while !fixture.partition.mailbox.is_closed() {
+        tokio::task::yield_now().await;
+    }
+
+    let slot = fixture.partition.reserve(1, &Limit::new(LimitKind::Requests, 1));
+    assert!(matches!(slot, Err(Error::LeaderUnavailable)), "{slot:?}");
+    drop(held);
+}
+
+#[tokio::test]
+async fn abandoned_lookups_do_not_pile_up_behind_a_stalled_disk() {
+    let fixture = Fixture::start();
+    let held = fixture.hold_disk();
+    let look_up = || tokio::task::unconstrained(fixture.partition.find_key(&[1], 2)).now_or_never();
+    for _ in 0..Limits::default().partition_in_flight_requests {
+        assert!(look_up().is_none());
+    }
+
+    assert!(matches!(look_up(), Some(Err(Error::Overloaded { .. }))));
+    drop(held);
 }

@@ -98,7 +98,7 @@ impl PartitionRegistry {
             let open = partitions.filter_map(|partition| Some((partition.reader().open_file_written_at()?, partition)));
             for partition in longest_idle(open, self.context.clock.moment().wall).take(excess) {
                 // The partition reports a failed sync itself.
-                let _ = timeout(CLOSE_WAIT, partition.with_log(PartitionLog::close_file)).await;
+                let _ = timeout(CLOSE_WAIT, partition.with_log_counted(PartitionLog::close_file)).await;
             }
         }
     }

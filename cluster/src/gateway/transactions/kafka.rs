@@ -290,6 +290,6 @@ impl Gateway {
     pub async fn describe_producers(&self, at: &TopicPartition) -> Result<Vec<ProducerDescription>, Error> {
         let topic = self.topic_for(Operation::Read, at.topic.as_str())?;
         let partition = self.broker.partitions().leading(&topic, at.partition)?;
-        partition.with_log(|log| log.producers().describe()).await
+        partition.with_log_counted(|log| log.producers().describe()).await
     }
 }

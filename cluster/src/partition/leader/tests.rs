@@ -280,18 +280,37 @@ fn lookups_wait_for_buffered_copies() {
     assert_eq!(fixture.log.log_end().get(), 2);
 }
 
-/// The request may be in the log of an earlier leader, which can still be elected.
-#[test]
-fn an_unconfirmed_leader_denies_no_lookup() {
-    let mut fixture = Fixture::new(TopicConfig::default());
-    let assignment = Assignment {
+/// Makes a replica the only in-sync replica in a new epoch, while an earlier leader can still be elected.
+fn unconfirmed() -> Assignment {
+    Assignment {
         followers: vec![NodeId::new(2)],
         in_sync_min: 2,
         is_unconfirmed: true,
         is_under_min_isr: true,
-        ..Assignment::sole_leader(LeaderEpoch::new(3))
-    };
-    fixture.leader = Leader::new(&assignment, fixture.config.durability, &fixture.log);
+        ..Assignment::sole_leader(LeaderEpoch::new(4))
+    }
+}
+
+/// The missing sequences may be in the log of the earlier leader.
+#[test]
+fn an_unconfirmed_leader_reports_no_sequence_gap() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    let mut buffered = fixture.numbered(1, 2);
+    fixture.write();
+    fixture.leader.assign(&unconfirmed());
+    let mut new = fixture.numbered(2, 2);
+    fixture.write();
+    let new = new.answer();
+
+    fixture.wait();
+    assert_eq!([buffered.answer(), new], [Some(Err(ErrorCode::NotEnoughReplicas)); 2]);
+}
+
+/// The request may be in the log of the earlier leader.
+#[test]
+fn an_unconfirmed_leader_denies_no_lookup() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.leader.assign(&unconfirmed());
 
     let mut lookups = [0, 2].map(|sequence| fixture.look_up(1, sequence));
     fixture.write();

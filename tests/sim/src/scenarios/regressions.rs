@@ -32,7 +32,6 @@ use crate::world::world;
 
 pub const ALL: &[Workload] = scenarios![
     a_replaced_leader_reports_no_sequence_gap,
-    an_unconfirmed_leader_reports_no_sequence_gap,
     an_election_does_not_wait_for_an_empty_store,
     a_backlog_of_audit_events_is_written,
     a_damaged_replica_costs_a_queue_no_record,
@@ -454,18 +453,4 @@ async fn a_node_that_is_unsure_of_the_time_accepts_current_timestamps() {
     };
     retry_on(C, write).await.unwrap();
     restart(B);
-}
-
-/// Only C has the producer's last two records. B leads alone, so C can still be elected with them.
-async fn an_unconfirmed_leader_reports_no_sequence_gap() {
-    hold_replication_from_c().await;
-    let attempts = [1, 2].map(|sequence| request_to(C, "produce", move |gateway| produce(gateway, sequence)));
-    assert!(futures_util::future::join_all(attempts).await.iter().all(Result::is_err));
-    kill_until_fenced(C).await;
-    until_same_metadata().await;
-
-    let failure = request_to(B, "produce", |gateway| produce(gateway, 2)).await.unwrap_err();
-    assert!(failure.is_transient(), "{failure}");
-    world().network.lock().clear();
-    restart(C);
 }

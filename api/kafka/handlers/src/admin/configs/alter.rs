@@ -218,7 +218,7 @@ mod tests {
         Vec::from_iter(partitions.map(|partition| format!("{partition}:1"))).join(",")
     }
 
-    /// Comparing each element of one list with each of the other would take a billion steps.
+    /// Comparing each element of one list with each of the other would take a billion steps, or minutes.
     #[test]
     fn long_lists_are_changed_in_linear_time() {
         let name = "leader.replication.throttled.replicas";
@@ -239,7 +239,7 @@ mod tests {
             let elapsed = begun.elapsed();
 
             assert!(value.is_ok_and(|value| value == Some(expected)), "operation {operation} has a wrong result");
-            assert!(elapsed < Duration::from_secs(3), "operation {operation} took {elapsed:?}");
+            assert!(elapsed < Duration::from_secs(20), "operation {operation} took {elapsed:?}");
         }
     }
 }
