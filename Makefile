@@ -146,7 +146,7 @@ bench/node: benches ## Compare a node with the HTTP and disk baselines, and upda
 	@exec $(BIN)/bench $(or $(ARGS),--write docs/BENCHMARKS.md)
 
 bench/suites: node ## Run the suites, and write docs/BENCHMARKS.md once all have results (BASELINE=path ARGS="write --rounds 1 --scale 0.05", or --help)
-	@.ci/setup kafka
+	@.ci/setup kafka peers
 	@$(CARGO) build $(LOCAL) --config 'profile.local.package.tidegate-machines.opt-level=3' --bin bench
 	@exec tests/benches/run $(BIN) $(ARGS) --results $(TARGET)/bench $(if $(BASELINE),--baseline $(BASELINE))
 

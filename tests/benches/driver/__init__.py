@@ -2,9 +2,10 @@
 
 | module | subject |
 |---|---|
-| `main` | the command line, and saved results |
+| `main` | the command line |
+| `jobs` | the order of the measurements, and their saved results |
 | `suites` | what is measured, one file for each suite |
-| `rounds` | a suite's options, warm-up and alternating rounds |
+| `rounds` | the shared servers, warm-up and alternating rounds |
 | `sides`, `clients`, `processes` | the servers, the load generators, and their processes |
 | `report`, `page`, `plot` | a suite's tables, the generated documents, and their plots |
 """

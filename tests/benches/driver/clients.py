@@ -1,21 +1,24 @@
 """The load generators: programs that use Kafka's Java client, and the program `bench`."""
 
+import functools
 import json
 import os
-import re
+import shutil
 import subprocess
 import sys
 import tempfile
-from pathlib import Path
-from statistics import median
 
 import kafka_protocol
 from servers import java
 
+from .jobs import Job, Stage
 from .processes import output, spawn
 from .report import figures, spread
 
-SCRIPTS = Path(kafka_protocol.__file__).parent
+RECORD_BYTES = 1024
+ROUND_SECONDS = 3
+# A round of fewer records would fit in the buffer of Kafka's producer, which has 32 MiB.
+LEAST_RECORDS = 32_000
 
 
 class Program:
@@ -58,37 +61,90 @@ class Tools(kafka_protocol.Tools):
         """Waits until each partition answers, and returns the number of records that were ever stored in the topic."""
         return int(self.ask("count", side.address, topic, partitions)[-1])
 
-    def require(self, side, topic, partitions, acknowledged):
-        """Exits if the topic has stored fewer records than were acknowledged."""
-        if (stored := self.count(side, topic, partitions)) < acknowledged:
-            sys.exit(f"{side.name} acknowledged {acknowledged:,} records for {topic}, but stored {stored:,}")
 
-    def delete(self, side, topic):
-        self.ask("delete", side.address, topic, 1, 1)
+class Producer:
+    """Writes to a new topic of one side with Kafka's producer, and counts the acknowledged records."""
+
+    def __init__(self, run, side, partitions, configs, topic=None):
+        self.run = run
+        self.side = side
+        self.partitions = partitions
+        self.topic = topic or next(run.topics)
+        self.pids = (run.tools().jvm.pid,)
+        self.acknowledged = 0
+        self.rate = 0
+        self.create(configs)
+        self.require_replicas()
+
+    def create(self, configs):
+        self.side.create(self.run.tools(), self.topic, self.partitions, configs)
+
+    def require_replicas(self):
+        """A side that has dropped a follower would acknowledge writes with fewer copies."""
+        if self.side.nodes > 1:
+            self.run.tools().ask("in-sync", self.side.address, self.topic, self.side.nodes)
+
+    def case(self, records):
+        return kafka_protocol.Case(self.side.nodes, self.partitions, RECORD_BYTES, records, self.topic)
+
+    def fill(self, records):
+        self.run.tools().produce(self.side, self.case(records))
+        self.acknowledged += records
+        return self.case(records)
+
+    def send(self):
+        """Returns the records and the seconds of a round."""
+        # The tool takes a number of records. With rounds of equal length, its startup costs each side the same share.
+        records = max(self.run.scaled(LEAST_RECORDS, least=1000), self.run.scaled(self.rate * ROUND_SECONDS))
+        return records, records / self.run.tools().produce(self.side, self.case(records))
+
+    def step(self):
+        records, seconds = self.send()
+        self.acknowledged += int(records)
+        self.rate = records / seconds
+        return {"records": records, "rate": self.rate}
+
+    def finish(self):
+        """Exits if the topic has stored fewer records than were acknowledged."""
+        tools = self.run.tools()
+        self.require_replicas()
+        if (stored := tools.count(self.side, self.topic, self.partitions)) < self.acknowledged:
+            sys.exit(f"{self.side.name} acknowledged {self.acknowledged:,} records, but stored {stored:,}")
+        # A larger topic stays until its cluster ends. Deleting it could keep the disk busy throughout the next job.
+        if self.partitions < 100:
+            tools.ask("delete", self.side.address, self.topic, 1, 1)
+
+
+def search_path():
+    return os.environ["PATH"] + ":/usr/sbin"
+
+
+def nats_server():
+    return shutil.which("nats-server", path=search_path())
 
 
 def bench(run, *arguments, program=None):
     """Runs the program `bench`, which starts its own servers, and returns what it printed."""
-    environment = os.environ | {"TIDEGATE": str(run.program), "PATH": os.environ["PATH"] + ":/usr/sbin"}
+    environment = os.environ | {"TIDEGATE": str(run.program), "PATH": search_path()}
     return output(program or run.bench, *arguments, env=environment)
 
 
-def compare_with_baselines(run, text, workloads):
-    """Adds a table for workloads of `bench`, given as names by id."""
-    head = ["workload", "server", "MB/s", "p50, ms", "p99, ms", "Tidegate's throughput ratio"]
-    table = run.report.table(text, *head)
-    for workload, name in workloads.items():
-        if not run.wants(name, needs_bench=True):
-            continue
-        with run.bounded(15) as stack:
-            file = stack.enter_context(tempfile.NamedTemporaryFile("r"))
-            seconds = max(0.2, 2 * run.scale)
-            bench(run, "--only", workload, "--rounds", run.rounds, "--seconds", seconds, "--json", file.name)
-            report = json.load(file)
+def baseline_jobs(workloads):
+    """Returns jobs for workloads of `bench`, given as names by id."""
 
-        run.report.notes += [f"Not measured: {absent}." for absent in report["absent"]]
-        for row in report["rows"]:
-            run.report.samples[name] = row["results"]
+    def measure(workload, run):
+        file = run.stack.enter_context(tempfile.NamedTemporaryFile("r"))
+        bench(run, "--only", workload, "--rounds", run.rounds, "--seconds", max(0.2, run.scale), "--json", file.name)
+        return json.load(file)
+
+    return [Job(name, Stage.OTHER, functools.partial(measure, workload)) for workload, name in workloads.items()]
+
+
+def describe_baselines(report, results, text, workloads):
+    table = report.table(text, "workload", "server", "MB/s", "p50, ms", "p99, ms", "Tidegate's throughput ratio")
+    for name in filter(results.get, workloads.values()):
+        report.notes += [f"Not measured: {absent}." for absent in results[name]["absent"]]
+        for row in results[name]["rows"]:
             ours = row["results"][0]
             for side in row["results"]:
                 rounds = [one | {"p50": one["p50_us"] / 1e3, "p99": one["p99_us"] / 1e3} for one in side["rounds"]]
@@ -96,21 +152,11 @@ def compare_with_baselines(run, text, workloads):
                 if side is ours:
                     table.append([name, "Tidegate", *cells, ""])
                 else:
-                    table.append([name, side["name"], *cells, spread(ours["rounds"], rounds, "records_per_second")])
+                    server = side["name"] + ("" if side["is_steady"] else " (unsteady)")
+                    table.append([name, server, *cells, spread(ours["rounds"], rounds, "records_per_second")])
 
 
 def read_table(text):
     """Returns the head and the rows of the Markdown table in a program's output."""
     lines = [line.strip().strip("|") for line in text.splitlines() if line.startswith("| ")]
     return [[cell.strip() for cell in line.split("|")] for line in lines]
-
-
-def median_cell(cells):
-    """Merges cells of several rounds, such as "1.5 ms; 0.80 MB", into one with the median of each number."""
-    pattern = r"\d+(?:\.\d+)?"
-    columns = zip(*(re.findall(pattern, cell) for cell in cells))
-
-    def replace(found):
-        return f"{median(map(float, next(columns))):,.{len(found[0].partition('.')[2])}f}"
-
-    return re.sub(pattern, replace, cells[0])

@@ -1,8 +1,9 @@
 """Turns saved results into docs/BENCHMARKS.md and the tables of the READMEs."""
 
 import textwrap
+from statistics import median
 
-from .report import ABSENT
+from .report import ABSENT, BUSY_CLIENT_CORES
 
 MOST_LINES = 300
 BEGIN = "<!-- make bench: begin -->"
@@ -16,30 +17,30 @@ INTRODUCTION = """
 This page compares Tidegate with Kafka 4.4.0 and other servers. `make bench` generates it from
 [the suites](../tests/benches/driver/suites/__init__.py), so do not edit it. `make bench WHAT=write` runs one suite.
 
-All figures for Tidegate come from commit `{commit}`, and were measured on {dates}. The machine had {machine}. The
+All figures for Tidegate come from commit `{commit}`, and were measured on {date}. The machine had {machine}. The
 servers and the load generators share these cores and one disk, so ratios are more reliable than absolute figures.
 
-The sides of a comparison take turns for {rounds} rounds, after a warm-up. A figure is the median of the rounds. A ratio
-is Tidegate's figure divided by the other side's figure of the same round; parentheses contain the least and the
-greatest ratio. Server CPU time is the total of all nodes, and excludes the kernel's background writing of unsynced
-data. Client CPU is in cores: a client that uses about one core, or most of the machine, limits the throughput.
+The sides of a comparison take turns for {rounds} rounds of one to a few seconds, so the figures do not show sustained
+load. A figure is the median of the rounds. A ratio is Tidegate's figure divided by the other side's figure of the same
+round; parentheses contain the least and the greatest ratio. Server CPU time is the total of all nodes until they are
+idle again, and excludes the kernel's background writing of unsynced data. A † marks a client that used at least
+{busy} cores, and therefore probably limited the throughput; server CPU time is the better comparison in such a row.
+
+Kafka's brokers have a heap of 1 GiB, and stay running between workloads. They are warmed up until their JIT compilers
+are nearly idle, or until a time limit. Each suite states how much of their CPU time the compilers still used.
 
 *Synced* means that a write is flushed to disk before it is acknowledged. Tidegate does so by default, and Kafka with
-`flush.messages=1`. Kafka does not sync by default, and neither does Tidegate with `durability=replicated`.
+`flush.messages=1`; on both, this applies to every replica. Kafka does not sync by default, and neither does Tidegate
+with `durability=replicated`. *Each side's default* compares the rounds of a synced Tidegate and an unsynced Kafka.
 """
 
 
-def refusal(results):
-    """Returns why these results, by suite name, cannot be published, or `None` if they can."""
-    if missing := [name for name, result in results.items() if not result or not result["is_complete"]]:
-        return f"these suites have no complete results: {', '.join(missing)}"
-    builds = {name: result["build"] for name, result in results.items()}
-    if changed := [name for name, build in builds.items() if not build["is_clean"]]:
-        return f"these suites ran with uncommitted changes: {', '.join(changed)}"
-    for field in ("commit", "binary", "baseline"):
-        if len({build[field] for build in builds.values()}) > 1:
-            values = ", ".join(f"{name} {str(build[field])[:8]}" for name, build in builds.items())
-            return f"the suites differ in their {field}: {values}"
+def refusal(facts):
+    """Returns why results with these facts cannot be published, or `None` if they can."""
+    if not facts["is_clean"]:
+        return "the run had uncommitted changes"
+    if not facts["is_full_size"]:
+        return "the run had too few rounds, another scale, or no Kafka"
     return None
 
 
@@ -60,48 +61,47 @@ def plot_path(plot):
     return f"plots/{plot['name']}.svg"
 
 
-def section(result, with_plots=True):
-    yield from [f"## {result['title']}", "", *paragraphs(result["text"])]
-    for plot in result["plots"]:
+def section(report, with_plots=True):
+    yield from [f"## {report.title}", "", *paragraphs(report.text)]
+    for plot in report.plots:
         if with_plots and plot["groups"]:
             yield from [f"![{plot['title']}]({plot_path(plot)})", ""]
-    for one in result["tables"]:
+    for one in report.tables:
         if one["rows"]:
             yield from [*paragraphs(one["text"]), *table(one["head"], one["rows"]), ""]
-    if result["notes"]:
-        yield from paragraphs(" ".join(dict.fromkeys(result["notes"])))
+
+    notes = list(dict.fromkeys(report.notes))
+    if shares := report.compiler_shares:
+        typical, most = (f"{100 * share:.0f} %" for share in (median(shares), max(shares)))
+        notes.append(f"JIT compilation took {typical} of Kafka's CPU time in the median row, and at most {most}.")
+    if notes:
+        yield from paragraphs(" ".join(notes))
 
 
-def summary(results, readme):
+def summary(reports, readme):
     language = list(READMES).index(readme)
     rows = [
         [row["names"][language], row["peer"], *(ABSENT if one is None else f"{one:.2f}" for one in row["ratios"])]
-        for result in results.values()
-        for row in result["headlines"]
+        for report in reports
+        for row in report.headlines
     ]
     return "\n".join(table(READMES[readme], rows))
 
 
-def render(results):
+def render(facts, reports):
     """Returns the page. Fails if the results cannot be published or the page is too long."""
-    if reason := refusal(results):
+    if reason := refusal(facts):
         raise ValueError(reason)
 
-    first = next(iter(results.values()))
-    introduction = INTRODUCTION.format(
-        commit=first["build"]["commit"][:12],
-        dates=" and ".join(sorted({result["date"] for result in results.values()})),
-        machine=first["machine"],
-        rounds=" or ".join(map(str, sorted({result["rounds"] for result in results.values()}))),
-    )
-    if baseline := first["build"]["baseline"]:
-        introduction += f"\nThe *earlier build* is the binary whose SHA-256 hash begins with `{baseline[:12]}`."
+    introduction = INTRODUCTION.format_map(facts | {"commit": facts["commit"][:12], "busy": BUSY_CLIENT_CORES})
+    if baseline := facts["baseline"]:
+        introduction += f"\nThe *earlier build* is {baseline}."
 
     lines = ["# Benchmarks", "", *paragraphs(introduction), "## Summary", ""]
     lines += ["The table shows throughput ratios. A ratio above 1 means that Tidegate is faster.", ""]
-    lines += [*summary(results, "README.md").splitlines(), ""]
-    for result in results.values():
-        lines += section(result)
+    lines += [*summary(reports, "README.md").splitlines(), ""]
+    for report in reports:
+        lines += section(report)
     text = "\n".join(lines)
     if (count := len(text.splitlines())) > MOST_LINES:
         raise ValueError(f"the page would have {count} lines, and may have {MOST_LINES}; remove rows or text")

@@ -6,6 +6,7 @@ import re
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
 
@@ -42,6 +43,23 @@ def output(*command, **arguments):
 def cpu_seconds(pids):
     # Linux's CPU clock of a process. The ticks in /proc are too coarse for a short round.
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
+def compiler_seconds(pids):
+    """The CPU time of the JIT compilers' threads. It is 0 for a process that is not a JVM."""
+    nanoseconds = 0
+    for task in (task for pid in pids for task in Path(f"/proc/{pid}/task").iterdir()):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if "CompilerThre" in (task / "comm").read_text():
+                nanoseconds += int((task / "schedstat").read_text().split()[0])
+    return nanoseconds / 1e9
+
+
+def disk_seconds():
+    """How long the disk with the data has been busy. It is 0 for a file system without a block device."""
+    device = os.stat(tempfile.gettempdir()).st_dev
+    statistics = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
+    return int(statistics.read_text().split()[9]) / 1e3 if statistics.exists() else 0
 
 
 def resident_kib(pids):

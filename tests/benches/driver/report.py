@@ -1,17 +1,21 @@
-"""Collects the tables, plots and raw figures of one suite."""
+"""Collects the tables and plots of one suite."""
 
 from statistics import median
 
 ABSENT = "–"
+# A client that uses this many cores probably limits the throughput.
+BUSY_CLIENT_CORES = 0.8
 
 
 class Report:
-    def __init__(self):
+    def __init__(self, title, text):
+        self.title = title
+        self.text = text
         self.tables = []
         self.plots = []
         self.headlines = []
         self.notes = []
-        self.samples = {}
+        self.compiler_shares = []
 
     def table(self, text, *head):
         """Adds a table below the paragraph `text`, and returns the list of its rows. An empty table is not shown."""
@@ -27,8 +31,9 @@ class Report:
         """Adds a row of throughput ratios to the summary and the READMEs."""
         self.headlines.append({"names": [english, chinese], "peer": peer, "ratios": [synced, unsynced, defaults]})
 
-    def as_json(self):
-        return vars(self)
+    def count_compilers(self, *sides):
+        """Records how warm Kafka was in these rounds."""
+        self.compiler_shares += [middle(rounds, "compiler_share") for rounds in sides if rounds]
 
 
 def middle(rounds, field):
@@ -38,7 +43,7 @@ def middle(rounds, field):
 
 def ratios(ours, theirs, field):
     """Divides figures of the same round, so that a change in the machine's speed affects both."""
-    return [our[field] / their[field] for our, their in zip(ours or [], theirs or []) if their[field]]
+    return [our[field] / their[field] for our, their in zip(ours or [], theirs or []) if their[field] > 0]
 
 
 def ratio(ours, theirs, field):
@@ -61,6 +66,12 @@ def number(value):
 def figures(field, *sides):
     """The medians of several sides in one cell."""
     return " / ".join(number(middle(rounds, field)) for rounds in sides)
+
+
+def client_cell(*sides):
+    """The cores that the client used against each side, with a mark if it was probably the limit."""
+    cores = [middle(rounds, "client_cores") for rounds in sides]
+    return " / ".join(number(one) + (" †" if one and one >= BUSY_CLIENT_CORES else "") for one in cores)
 
 
 def counted(count, noun):

@@ -5,18 +5,22 @@ import contextlib
 import http.client
 import json
 import os
+import shutil
+import signal
 import socket
 import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from servers import PORT, format_kafka, java
 
 from .processes import output, spawn
 
-START_SECONDS = 600
+START_SECONDS = 300
+EARLIER = "earlier build"
 # Without retention, no segment is deleted during a round.
 KEEP_ALL = {"retention.bytes": -1, "segment.bytes": 1 << 30}
 KEEP_LITTLE = {"retention.bytes": 256 << 20, "segment.bytes": 256 << 20}
@@ -36,6 +40,7 @@ class Side:
         self.name = name
         self.nodes = nodes
         self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        stack.callback(empty, self.folder)
         self.log = self.folder / "output"
         self.running = stack.enter_context(contextlib.ExitStack())
         self.children = []
@@ -57,8 +62,17 @@ class Side:
         for child in self.children:
             child.terminate()
         while self.children:
-            self.children.pop().wait()
+            # A JVM that has run its shutdown hooks exits with 128 plus the signal.
+            if (code := self.children.pop().wait()) not in (0, 128 + signal.SIGTERM):
+                sys.exit(f"{self.name} did not shut down cleanly; its exit code is {code}")
         self.running.close()
+
+
+def empty(folder):
+    """Removes the deepest folders in parallel. A disk that discards freed blocks needs milliseconds for each file."""
+    leaves = [path for path, folders, _ in os.walk(folder) if not folders and Path(path) != folder]
+    with ThreadPoolExecutor(32) as threads:
+        list(threads.map(shutil.rmtree, leaves))
 
 
 def is_listening(port):
@@ -91,6 +105,8 @@ class Tidegate(Side):
         if self.nodes > 1:
             self.command("cluster", "health", "--exit-when-healthy", "--timeout", "60s")
             self.pids = [int(path.read_text()) for path in self.folder.glob("data/*/pid")]
+            if len(self.pids) != self.nodes:
+                sys.exit(f"{self.name} has {self.nodes} nodes, but {len(self.pids)} process ids")
 
     def is_ready(self):
         try:
@@ -127,28 +143,30 @@ class Tidegate(Side):
 
 class Kafka(Side):
     SETTINGS = "group.initial.rebalance.delay.ms=0\nauto.create.topics.enable=false\n"
-    # Syncs every topic, including those with offsets, transactions and share group state.
-    SYNC_ALL = "log.flush.interval.messages=1\n"
+    # The options of Kafka's own start script.
+    JVM = "-XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:MaxInlineLevel=15".split()
 
-    def __init__(self, stack, nodes=1, name="Kafka", port=PORT + 100, settings="", heap="1g", open_files=None):
-        super().__init__(stack, name, nodes, [port + 1])
+    def __init__(self, stack, nodes=1, port=PORT + 100, settings="", heap=("-Xmx1g", "-Xms1g")):
+        super().__init__(stack, "Kafka", nodes, [port + 1])
         self.port = port
         self.address = f"127.0.0.1:{port + 1}"
         self.heap = heap
-        # If the hard limit cannot be raised, the broker runs with the limit that it inherits.
-        self.limit = ["sh", "-c", f'ulimit -n {open_files} 2>/dev/null; exec "$@"', "sh"] if open_files else []
         self.files = list(format_kafka(self.folder, nodes, port, self.SETTINGS + settings))
         self.start()
 
     def start(self):
         for file in self.files:
-            self.launch([*self.limit, *java(f"-Xmx{self.heap}", "kafka.Kafka", file)])
+            self.launch(java(*self.heap, *self.JVM, "kafka.Kafka", file))
         self.pids = [child.pid for child in self.children]
         self.wait_until(lambda: all(is_listening(self.port + node) for node in range(1, self.nodes + 1)))
 
     @staticmethod
     def durability(is_synced):
         return {"flush.messages": 1} if is_synced else {}
+
+    def sync_all(self, tools, is_synced):
+        """Sets the default of all topics, including those with offsets, transactions and share group state."""
+        tools.ask("flush-interval", self.address, 1 if is_synced else 2**63 - 1)
 
     def create(self, tools, topic, partitions, configs):
         """Creates a topic with a replica on each node, and waits until each partition answers."""

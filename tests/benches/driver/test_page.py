@@ -1,44 +1,73 @@
-"""Tests the generated documents, without running a benchmark."""
+"""Tests the saved results and the generated documents, without running a benchmark."""
 
+import sys
+import tempfile
 import unittest
+from pathlib import Path
 from xml.etree import ElementTree
 
 from . import page, plot
-from .report import Report, ratio
+from .jobs import Job, Results, Stage, run_all
+from .report import Report, client_cell, ratio
+
+FACTS = {
+    "commit": "c0ffee" * 6,
+    "is_clean": True,
+    "is_full_size": True,
+    "baseline": None,
+    "machine": "2 cores",
+    "date": "2027-01-01",
+    "rounds": 5,
+}
 
 
-def result(rows=3, is_complete=True, **build):
-    report = Report()
+def report(rows=3):
+    report = Report("Write", "Text.")
     report.table("word " * 60, "name", "ratio").extend([["a row", "1.00"]] * rows)
     report.plot("write", "a < b")["a row"] = {"Tidegate": 2.5, "Kafka": None}
     report.headline("writes", "写入", "Kafka", synced=2.5)
-    build = {"commit": "c0ffee" * 6, "is_clean": True, "binary": "b" * 64, "baseline": None, **build}
-    facts = {"title": "Write", "text": "Text.", "machine": "2 cores", "date": "2027-01-01", "rounds": 5}
-    return {**facts, "build": build, "is_complete": is_complete, **report.as_json()}
+    return report
+
+
+class JobsTest(unittest.TestCase):
+    def test_a_failure_or_an_interruption_keeps_the_finished_jobs(self):
+        def interrupt():
+            raise KeyboardInterrupt
+
+        jobs = [
+            ("a", Job("last", Stage.OTHER, interrupt)),
+            ("a", Job("good", Stage.ONE_NODE, lambda: 1)),
+            ("a", Job("bad", Stage.THREE_NODES, lambda: sys.exit("broken"))),
+        ]
+
+        def perform(_, job):
+            return job.measure()
+
+        with tempfile.TemporaryDirectory() as folder:
+            results = Results(Path(folder) / "results.json")
+            results.of("a")["bad"] = "old figures"
+            self.assertRaises(KeyboardInterrupt, run_all, jobs, results, perform)
+            self.assertEqual(Results(results.path).of("a"), {"good": 1})
+            self.assertEqual(run_all(jobs[1:], results, perform), ["a: bad: broken"])
 
 
 class PageTest(unittest.TestCase):
     def test_the_page_names_its_commit_and_keeps_its_limits(self):
-        text = page.render({name: result(rows=25) for name in "abcdef"})
+        text = page.render(FACTS, [report(rows=25)] * 6)
         self.assertIn("`c0ffeec0ffee`", text)
         self.assertLessEqual(len(text.splitlines()), 300)
         self.assertLessEqual(max(map(len, text.splitlines())), 120)
-        self.assertRaisesRegex(ValueError, "may have 300", page.render, {"a": result(rows=300)})
+        self.assertRaisesRegex(ValueError, "may have 300", page.render, FACTS, [report(rows=300)])
 
-    def test_only_complete_results_of_one_clean_build_are_published(self):
-        for other, reason in [
-            (None, "no complete results: b"),
-            (result(is_complete=False), "no complete results: b"),
-            (result(is_clean=False), "uncommitted changes: b"),
-            (result(commit="other"), "differ in their commit"),
-            (result(binary="other"), "differ in their binary"),
-            (result(baseline="other"), "differ in their baseline"),
-        ]:
-            with self.subTest(reason):
-                self.assertRaisesRegex(ValueError, reason, page.render, {"a": result(), "b": other})
+    def test_only_a_full_run_of_a_clean_commit_is_published(self):
+        for fact, reason in {"is_clean": "uncommitted changes", "is_full_size": "too few rounds"}.items():
+            self.assertRaisesRegex(ValueError, reason, page.render, FACTS | {fact: False}, [report()])
+
+    def test_a_busy_client_is_marked(self):
+        self.assertEqual(client_cell([{"client_cores": 0.9}], [{"client_cores": 0.3}], None), "0.90 † / 0.30 / –")
 
     def test_only_the_text_between_the_markers_changes(self):
-        summary = page.summary({"a": result()}, "README.zh-CN.md")
+        summary = page.summary([report()], "README.zh-CN.md")
         self.assertIn("| 写入 | Kafka | 2.50 | – | – |", summary)
         once = page.splice(f"A\n{page.BEGIN}\nold\n{page.END}\nB\n", summary)
         self.assertEqual(once, f"A\n{page.BEGIN}\n\n{summary}\n\n{page.END}\nB\n")
@@ -46,7 +75,7 @@ class PageTest(unittest.TestCase):
         self.assertRaises(ValueError, page.splice, page.END + page.BEGIN, summary)
 
     def test_a_plot_is_well_formed_and_omits_absent_sides(self):
-        texts = list(ElementTree.fromstring(plot.render(result()["plots"][0])).itertext())
+        texts = list(ElementTree.fromstring(plot.render(report().plots[0])).itertext())
         self.assertIn("a < b", texts)
         self.assertNotIn("■ Kafka", texts)
 

@@ -65,7 +65,8 @@ class Nats:
 
     def renew(self, stream):
         config = {"durable_name": stream, "ack_policy": "explicit", "max_ack_pending": -1}
-        create = (f"$JS.API.CONSUMER.DURABLE.CREATE.{stream}.{stream}", json.dumps({"stream_name": stream, "config": config}))
+        body = json.dumps({"stream_name": stream, "config": config})
+        create = (f"$JS.API.CONSUMER.DURABLE.CREATE.{stream}.{stream}", body)
         with contextlib.suppress(SystemExit):
             self.send([(f"$JS.API.CONSUMER.DELETE.{stream}.{stream}", "")])
         self.send([create])
@@ -110,7 +111,8 @@ class Contenders:
     def share(self, server, case, batch):
         name = next(NAMES)
         self.tools.administer("share-from-start", server, case._replace(topic=name))
-        properties = ["--command-property", f"max.poll.records={batch}", "--command-property", "share.acquire.mode=record_limit"]
+        properties = ["--command-property", f"max.poll.records={batch}"]
+        properties += ["--command-property", "share.acquire.mode=record_limit"]
         arguments = ["--group", name, "--threads", 16, "--timeout", 60_000, *properties]
         found = self.tools.run("ShareConsumerPerformance", server, case, arguments, r", ([\d.]+), \d+, \d+\n")
         return float(found[1])

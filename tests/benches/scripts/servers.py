@@ -55,7 +55,8 @@ def format_kafka(folder, nodes, port, setting):
             log.segment.bytes=268435456
             log.retention.check.interval.ms=5000
             log.initial.task.delay.ms=0
-            log.segment.delete.delay.ms=0
+            # With 0, the broker would look for deleted logs every millisecond.
+            log.segment.delete.delay.ms=1000
             transaction.state.log.replication.factor={nodes}
             transaction.state.log.min.isr={min(nodes, 2)}
             {setting}

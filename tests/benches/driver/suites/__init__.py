@@ -1,7 +1,8 @@
 """The suites. To add one, add a file to this folder; its name is the suite's name on the command line.
 
 The file's first comment introduces the suite on the page. The file defines `TITLE`, `POSITION` (the order on the
-page), and `measure(run)`, which takes a `rounds.Run` and adds tables to `run.report`.
+page), `JOBS` (a list of `jobs.Job`), and `describe(report, results)`, which adds tables to a `report.Report`.
+`results` has the figures of the jobs that have succeeded, by name.
 """
 
 import importlib

@@ -4,17 +4,18 @@ durability of the writes."""
 import functools
 import itertools
 
-from kafka_protocol import Case
-
-from ..clients import Tools, compare_with_baselines
-from ..report import counted, figures, ratio, spread
+from ..clients import Producer, baseline_jobs, describe_baselines
+from ..jobs import Job, Stage
+from ..report import client_cell, counted, figures, ratio, spread
 from ..rounds import Contender
-from ..sides import KEEP_ALL, Kafka, Tidegate
+from ..sides import KEEP_ALL
 
 TITLE = "Read"
 POSITION = 20
-RECORDS = 1_000_000
+RECORDS = 600_000
+WARM_UP_SECONDS = 15
 GROUPS = (f"reader-{number}" for number in itertools.count())
+ROWS = {f"Kafka's consumer, {counted(partitions, 'partition')}": partitions for partitions in (1, 1000)}
 BASELINES = {
     "fetch-json": "JSON pages of 900 records, 8 connections",
     "fetch-batches": "ranges of 64 MiB of stored batches, 1 connection",
@@ -28,33 +29,40 @@ def consume(tools, side, case):
     return {"records": case.records, "rate": rate, "megabytes": rate * case.record_bytes / 1e6}
 
 
-def compare(run, name, partitions):
-    case = Case(1, partitions, 1024, run.scaled(RECORDS, least=1000), "read")
-    with run.bounded(20) as stack:
-        sides = [Tidegate(stack, run.program), *([Kafka(stack)] if run.with_kafka else [])]
-        tools = Tools(stack)
-        contenders = {}
-        for side in sides:
-            side.create(tools, case.topic, partitions, KEEP_ALL)
-            tools.produce(side, case)
-            contenders[side.name] = Contender(side.pids, functools.partial(consume, tools, side, case), [tools.jvm.pid])
-        run.warm_jvm(contenders[sides[-1].name].step)
-        return run.alternate(name, contenders)
+def compare(partitions, run):
+    producers = [Producer(run, side, partitions, KEEP_ALL | side.durability(False)) for side in run.sides()]
+    contenders = {}
+    for one in producers:
+        case = one.fill(run.scaled(RECORDS, least=1000))
+        step = functools.partial(consume, run.tools(), one.side, case)
+        contenders[one.side.name] = Contender(one.side.pids, step, one.pids)
+
+    # The shared warm-up does not read. The last side is Kafka, if it runs.
+    last = producers[-1].side.name
+    run.warm_up(last, contenders[last], WARM_UP_SECONDS, WARM_UP_SECONDS)
+    rounds = run.alternate(contenders)
+    for producer in producers:
+        producer.finish()
+    return rounds
 
 
-def measure(run):
-    table = run.report.table(
+JOBS = [Job(name, Stage.OTHER_ONE_NODE, functools.partial(compare, count), count) for name, count in ROWS.items()]
+JOBS += baseline_jobs(BASELINES)
+
+
+def describe(report, results):
+    table = report.table(
         "Kafka's `ConsumerPerformance` reads from both servers. A cell with two figures has Tidegate's, then Kafka's.",
         *["workload", "MB/s", "ratio", "server CPU, µs per record", "CPU ratio", "client CPU, cores"],
     )
-    for partitions in (1, 1000):
-        name = f"Kafka's consumer, {counted(partitions, 'partition')}"
-        if not run.wants(name):
+    for name, partitions in ROWS.items():
+        if not (rounds := results.get(name)):
             continue
-        rounds = compare(run, name, partitions)
         pair = (rounds["Tidegate"], rounds.get("Kafka"))
-        costs = [figures("cpu_us", *pair), spread(*pair, "cpu_us"), figures("client_cores", *pair)]
+        costs = [figures("cpu_us", *pair), spread(*pair, "cpu_us"), client_cell(*pair)]
         table.append([name, figures("megabytes", *pair), spread(*pair, "rate"), *costs])
-        run.report.headline(name, f"Kafka 官方消费者，{partitions:,} 个分区", "Kafka 4.4", defaults=ratio(*pair, "rate"))
+        report.headline(name, f"Kafka 官方消费者，{partitions:,} 个分区", "Kafka 4.4", defaults=ratio(*pair, "rate"))
+        report.count_compilers(pair[1])
 
-    compare_with_baselines(run, "The next table compares HTTP reads with servers that send prepared bytes.", BASELINES)
+    text = "The next table compares HTTP reads with servers that send prepared bytes."
+    describe_baselines(report, results, text, BASELINES)

@@ -16,7 +16,7 @@ use super::servers::{Kind, Server};
 use crate::steady::warm_up;
 
 const RECORD_BYTES: usize = 1_024;
-const SPAN: Duration = Duration::from_secs(2);
+const SPAN: Duration = Duration::from_secs(1);
 const ROUNDS: usize = 5;
 /// Without a rate: records in one publication, and how far the publisher may be ahead of the average subscriber.
 const BURST: usize = 100;
@@ -58,7 +58,7 @@ impl Received {
     fn wait_for(&self, records: u64) -> anyhow::Result<()> {
         self.awaited.store(records, Ordering::SeqCst);
         while self.records.load(Ordering::SeqCst) < records {
-            ensure!(self.begun.elapsed() < 15 * SPAN, "records are missing");
+            ensure!(self.begun.elapsed() < 30 * SPAN, "records are missing");
             std::thread::park_timeout(SPAN);
         }
         self.awaited.store(u64::MAX, Ordering::SeqCst);
