@@ -24,6 +24,8 @@ BIN := $(TARGET)/local
 WITH_NODEJS = PATH="$(TIDEGATE_NODEJS)/bin:$$PATH"
 # Runs tests with the binary and the libraries of `make run`. TIER=long or TIER=outside runs the tests that `make test` ignores.
 TESTS = TIDEGATE=$(BIN)/tidegate RUSTC_WRAPPER=$(CURDIR)/tests/rustc tests/run $(if $(TIER),--tier $(TIER)) $(LOCAL) --exclude tidegate-benches --
+SUITES := $(subst _,-,$(basename $(notdir $(wildcard tests/benches/driver/suites/[a-z]*.py))))
+DRIVER = tests/benches/run $(BIN) --results $(TARGET)/bench $(if $(BASELINE),--baseline $(BASELINE)) $(ARGS)
 CONSOLE_TEST = $(WITH_NODEJS) TIDEGATE=$(BIN)/tidegate FLIGHTS=$(abspath $(FLIGHTS)) SCREENSHOTS=$(abspath $(SCREENSHOTS)) web-console/test.sh
 
 help:
@@ -48,8 +50,8 @@ node: setup
 harness: setup
 	@$(CARGO) build $(LOCAL) --bin tidegate --bin harness
 
-benches: setup
-	@$(CARGO) build $(LOCAL) --bin tidegate --bin bench
+benches: node
+	@$(CARGO) build $(LOCAL) --config 'profile.local.package.tidegate-machines.opt-level=3' --bin bench
 
 run: node ## Start a node on 127.0.0.1:8080 with its data in ./tidegate-data (for example ARGS="--listen 127.0.0.1:9000")
 	@exec $(BIN)/tidegate serve $(ARGS)
@@ -119,12 +121,13 @@ sim: setup ## Run the cluster in the deterministic simulator (MINUTES=1 or SEEDS
 
 faults: faults/$(or $(WHAT),cluster) ## Inject faults into a cluster of real processes for an hour (WHAT=crash tests the storage instead; WHAT=help lists the settings)
 
-bench: bench/$(or $(WHAT),node) ## Benchmark a node and update docs/BENCHMARKS.md (WHAT=live, kafka and others; WHAT=help lists them with their settings)
+bench: bench/$(or $(WHAT),all) ## Run the benchmarks and update docs/BENCHMARKS.md; takes about an hour (WHAT=write runs one suite; WHAT=help lists them)
 
-# `make bench WHAT=live` makes the target bench/live. A WHAT without a target lists the choices.
+# `make bench WHAT=write` makes the target bench/write. A WHAT without a target lists the choices.
 test/% faults/% bench/%:
 	@echo "make $(@D) WHAT=… takes one of these; the first is the default:"
 	@sed -nE 's|^$(@D)/([a-z-]+):[^#]*## |\1\t|p' $(MAKEFILE_LIST) | expand -t 15
+	@$(if $(filter bench,$(@D)),printf "%-14s Run only this suite and print its results\n" $(SUITES),true)
 	@[ "$*" = help ]
 
 test/all: setup-test node ## Test every feature, and list the tests that were skipped (ARGS=test-name-filter)
@@ -142,102 +145,22 @@ faults/crash: node ## Run random operations on a simulated faulty disk (SEED=n i
 	SEED=$(or $(SEED),$(shell date +%s)000000) SECONDS_EACH=$(SECONDS_EACH) $(TESTS) history:: --nocapture
 	TEST_LONG=1 $(TESTS) crash
 
-bench/node: benches ## Compare a node with the HTTP and disk baselines, and update docs/BENCHMARKS.md (ARGS="--seconds 1 --only json-1"; TMPDIR=/dev/shm leaves the disk out)
-	@exec $(BIN)/bench $(or $(ARGS),--write docs/BENCHMARKS.md)
+faults/timings: harness ## Measure how soon a failed node is replaced, or queues with a million waiting records (ARGS="kill pause partition topics stuck delayed" ROUNDS=100)
+	@exec $(BIN)/harness bench $(or $(ARGS),kill pause partition)
 
-bench/suites: node ## Run the suites, and write docs/BENCHMARKS.md once all have results (BASELINE=path ARGS="write --rounds 1 --scale 0.05", or --help)
+bench/all: benches ## Run the jobs that have no results for this build, and write docs/BENCHMARKS.md (BASELINE=path ARGS=--help)
 	@.ci/setup kafka peers
-	@$(CARGO) build $(LOCAL) --config 'profile.local.package.tidegate-machines.opt-level=3' --bin bench
-	@exec tests/benches/run $(BIN) $(ARGS) --results $(TARGET)/bench $(if $(BASELINE),--baseline $(BASELINE))
+	@exec $(DRIVER)
 
-bench/kafka: benches ## Download Kafka and compare Tidegate with it (ARGS="one-node many-partitions three-nodes groups" ROUNDS=3)
-	@.ci/setup kafka
-	@exec tests/benches/scripts/kafka.py $(BIN) $(ARGS)
-
-bench/kafka-protocol: node ## Compare Tidegate with Kafka, using Kafka's own tools for both (ARGS="--nodes 1 --partitions 1000 --bytes 100", or --help)
-	@.ci/setup kafka
-	@exec tests/benches/scripts/kafka_protocol.py $(BIN)/tidegate $(ARGS)
-
-bench/latency: node ## Compare latency with Kafka's at a fixed rate, while retention and compaction run (ARGS="--minutes 10 --plot docs/latency.svg")
-	@.ci/setup kafka
-	@exec tests/benches/scripts/latency.py $(BIN)/tidegate $(ARGS)
-
-bench/queues: benches ## Compare queues with Kafka's share groups and NATS JetStream; needs nats-server (ARGS="--rounds 3")
-	@.ci/setup kafka
-	@exec tests/benches/scripts/queues.py $(BIN) $(ARGS)
-
-bench/push: node ## Measure how failing push endpoints delay healthy ones; takes 20 minutes (ARGS="--minutes 10 --queues 500 --rate 100")
-	@ulimit -n hard; exec tests/benches/scripts/push.py $(BIN)/tidegate $(ARGS)
-
-bench/sdk: setup-test node ## Compare the Python and TypeScript clients with kafka-python and kafkajs (ARGS="--rounds 5")
-	@$(WITH_NODEJS) tests/benches/scripts/sdk.py $(BIN)/tidegate $(ARGS)
-
-bench/pipelines: node ## Compare the flight board and CDC examples on Tidegate and on Kafka (ARGS="--rounds 3")
-	@.ci/setup kafka examples
-	@exec tests/benches/scripts/pipelines.py $(BIN)/tidegate $(ARGS)
-
-bench/commits: node ## Compare transactions with Kafka's and with a plain produce (ROUNDS=3; ARGS=--alone leaves Kafka out)
-	@.ci/setup kafka
-	@exec tests/benches/scripts/commits.py $(BIN)/tidegate $(ARGS)
-
-bench/aborts: node ## Measure memory, startup time and fetches with many aborted or open transactions (ABORTED=1000000 OPEN=10000)
-	@.ci/setup kafka
-	@exec tests/benches/scripts/aborts.py $(BIN)/tidegate
+$(addprefix bench/,$(SUITES)): benches
+	@.ci/setup kafka peers
+	@exec $(DRIVER) $(@F)
 
 bench/instructions: node ## Compare CPU instructions per request with an earlier build; needs valgrind (BASELINE=path)
 	@exec tests/benches/scripts/instructions.py $(BIN)/tidegate $(BASELINE)
 
-bench/produce-cost: benches ## Count instructions, allocations and calls of one produce by layer; needs valgrind (PEER=path)
-	@exec tests/benches/scripts/produce_cost.py $(BIN) $(PEER)
-
-bench/baseline: node ## Compare produces and fetches on three nodes with an earlier build (BASELINE=path ROUNDS=6)
-	@exec tests/benches/scripts/baseline.py $(BIN)/tidegate $(BASELINE)
-
-bench/micro: node ## Compare micro-benchmarks of filters, groups, long polls and partition creation with an earlier build (BASELINE=path FLIGHTS=path/to/flights.csv.zip ARGS="filters --rounds 5")
-	@ulimit -n hard; exec tests/benches/scripts/micro.py $(BIN)/tidegate $(BASELINE) --flights "$(FLIGHTS)" $(ARGS)
-
-bench/backup: node ## Compare backup and restore with an earlier build (BASELINE=path MIB=512 ROUNDS=5)
-	@exec tests/benches/scripts/backup.py $(BIN)/tidegate $(BASELINE)
-
-bench/replicas: node ## Compare one replica with three, and measure forwarded requests (ROUNDS=2)
-	@exec tests/benches/scripts/replicas.sh $(BIN)/tidegate
-
-bench/overload: node ## Overload three nodes with producers, slow readers and a hanging endpoint, and restart one node (ARGS="--seconds 300 --factor 5")
-	@ulimit -n hard; exec tests/benches/scripts/overload.py $(BIN)/tidegate $(ARGS)
-
-bench/failover: node ## Measure a failover while 5,000 partitions are created or deleted (ARGS="--rounds 5 --kill-controller")
-	@exec tests/benches/scripts/failover.py $(BIN)/tidegate $(ARGS)
-
-bench/elections: harness ## Measure how soon a killed, paused or isolated node is replaced (ARGS="kill pause partition" ROUNDS=100)
-	@exec $(BIN)/harness bench $(or $(ARGS),kill pause partition)
-
-bench/scale: harness ## Measure 10,000 partitions, and queues with a million blocked or delayed records (ARGS="topics stuck delayed" TOPICS=1000 RECORDS=1000000)
-	@exec $(BIN)/harness bench $(or $(ARGS),topics stuck delayed)
-
-bench/rebalance: node ## Measure produces while a cluster grows from three nodes to five and shrinks back (ARGS="--rounds 3 --throttle 32MiB")
-	@exec tests/benches/scripts/rebalance.py $(BIN)/tidegate $(ARGS)
-
-bench/accounts: node ## Measure produces with and without credentials, and 100,000 ACLs; needs wrk (ROUNDS=20)
-	@exec tests/benches/scripts/accounts.sh $(BIN)/tidegate
-
-bench/tls: node ## Compare a large read of stored batches over plain HTTP, which uses sendfile, and over TLS (MIB=512 READS=8 ROUNDS=3)
-	@exec tests/benches/scripts/tls.sh $(BIN)/tidegate
-
-bench/journal: node ## Measure small synced appends over 1 to 1,000 partitions; needs wrk (BASELINE=path PEER=path ROUNDS=3)
-	@exec tests/benches/scripts/journal.sh $(BIN)/tidegate
-
-bench/journal-nodes: node ## Measure the journal, a write-ahead log, in a cluster and at startup (ARGS="replicas start")
-	@exec tests/benches/scripts/journal-nodes.sh $(BIN)/tidegate $(ARGS)
-
-bench/groups: benches ## Measure joining, rebalancing, commits and idle members
-	@ulimit -n hard; exec $(BIN)/bench groups
-
-bench/controller: setup ## Measure metadata operations for 100 nodes and up to a million partitions
-	@$(CARGO) build $(LOCAL) --config 'profile.local.package.tidegate-machines.opt-level=3' --bin bench
+bench/controller: benches ## Measure metadata operations for 100 nodes and up to a million partitions
 	@exec $(BIN)/bench controller
-
-bench/live: benches ## Compare live streams with a plain server and, if installed, nats-server (ARGS="fanout paced producers idle stalled state")
-	@ulimit -n hard; exec $(BIN)/bench live $(ARGS)
 
 bench/console: node ## Measure the console: first paint, searches, 10,000 topics and the live tail (FLIGHTS=path/to/flights.csv.zip TAIL_SECONDS=600)
 	@BENCH=1 $(CONSOLE_TEST) $(ARGS)

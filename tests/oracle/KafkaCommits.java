@@ -16,7 +16,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * The load of tests/benches/scripts/commits.py. One JVM runs all rounds, so that the client is as warm as the brokers.
+ * Kafka's load in the transaction benchmark. One JVM runs all rounds, so that the client is as warm as the brokers.
  *
  * Each line of the input is a round: broker, retry.backoff.ms, clients, seconds. A broker's first round has the most
  * clients. The answer is a line with the number of the commits, and their median latency in seconds.

@@ -19,7 +19,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * The load of tests/benches/scripts/kafka.py. One JVM runs all rounds, so that the client is as warm as the broker.
+ * Kafka's load in the write suite. One JVM runs all rounds, so that the client is as warm as the broker.
  *
  * Arguments: broker, topic, partitions, replicas, bytes of a record, records of a batch, and any topic configs as NAME=VALUE.
  * Each line of the input is the length of a round in seconds. The answer is a line with the acknowledged records and the seconds taken.

@@ -1,4 +1,4 @@
-<!-- Kafka's broker and tools, for `make test-outside` and `make bench WHAT=kafka`. `.ci/setup kafka` fetches them. -->
+<!-- Kafka's broker and tools, for `make test-outside` and `make bench`. `.ci/setup kafka` fetches them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>tidegate</groupId>

@@ -1,4 +1,4 @@
-// `make bench WHAT=console`: prints the console's timings. It asserts no goals; docs/BENCHMARKS.md lists them.
+// `make bench WHAT=console`: prints the console's timings. It asserts no goals.
 
 import type { Page } from '@playwright/test';
 import { button, expect, field, flight, rows, test } from './fixtures';

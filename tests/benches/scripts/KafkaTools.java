@@ -39,12 +39,6 @@ public class KafkaTools {
                     admin.incrementalAlterConfigs(Map.of(group, List.of(set))).all().get();
                 }
             }
-            case "EndToEndLatency" -> {
-                // Its main method would end the process.
-                var execute = EndToEndLatency.class.getDeclaredMethod("execute", String[].class);
-                execute.setAccessible(true);
-                execute.invoke(null, (Object) arguments);
-            }
             case "count" -> System.out.println(count(arguments[0], arguments[1], Integer.parseInt(arguments[2])));
             case "sample" -> sample(arguments[0], arguments[1], Integer.parseInt(arguments[2]));
             case "in-sync" -> requireInSync(arguments[0], arguments[1], Integer.parseInt(arguments[2]));

@@ -1,13 +1,10 @@
-#!/usr/bin/env python3
-"""`make bench WHAT=push`: measures how much failing push endpoints delay the healthy ones.
+"""Measures how much failing push endpoints delay the healthy ones.
 
 Each queue has its own topic and endpoint. In a troubled run, a fifth of the endpoints are down, slow, rate-limited or
-refuse some records. Healthy and troubled runs alternate, each on a new node. The delay is the time from the start of a
-produce request until the record reaches its endpoint, and both kinds of run measure it on the same four fifths. The
-script fails if a good record becomes a dead letter, or if a healthy endpoint misses a record.
+refuse some records. The delay is the time from the start of a produce request until the record reaches its endpoint,
+and both kinds of run measure it on the same four fifths. A run fails if a healthy endpoint misses a record.
 """
 
-import argparse
 import asyncio
 import collections
 import contextlib
@@ -15,13 +12,11 @@ import json
 import random
 import re
 import socket
-import sys
 import time
 
 from servers import PORT, Node
 
 TROUBLES = ["closed", "bad gateway", "slow", "rate-limited", "refuses with 404", "refuses with 422"]
-ROUNDS = 2
 WARM_UP_SECONDS = 5
 DRAIN_SECONDS = 30
 SLOW_SECONDS = 5
@@ -160,37 +155,3 @@ class Run:
 
 def percentile_ms(delays, percent):
     return sorted(delays)[(len(delays) - 1) * percent // 100] * 1_000
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program", help="the path of tidegate")
-    parser.add_argument("--minutes", type=float, default=10, help="the total duration of each kind of run")
-    parser.add_argument("--queues", type=int, default=500)
-    parser.add_argument("--rate", type=int, default=100, help="records per second, for all queues together")
-    options = parser.parse_args()
-
-    print("| run | records measured | p50 ms | p99 ms | responses by status | bad dead letters | good dead letters |")
-    print("|---" * 7 + "|", flush=True)
-    delays = {"healthy": [], "troubled": []}
-    good_letters = 0
-    for name in list(delays) * ROUNDS:
-        run = Run(options, name == "troubled")
-        letters = asyncio.run(run.play(options.minutes * 60 / ROUNDS))
-        good = sum(not value["is_bad"] for value in letters)
-        good_letters += good
-        delays[name] += run.delays
-
-        times = " | ".join(f"{percentile_ms(run.delays, percent):.1f}" for percent in (50, 99))
-        statuses = ", ".join(f"{status}: {count}" for status, count in sorted(run.statuses.items()))
-        print(f"| {name} | {len(run.delays)} | {times} | {statuses} | {len(letters) - good} | {good} |", flush=True)
-
-    healthy, troubled = (percentile_ms(of_kind, 99) for of_kind in delays.values())
-    print(f"\np99 delay of healthy endpoints: {healthy:.1f} ms in healthy runs, {troubled:.1f} ms in troubled runs")
-    print(f"ratio: {troubled / healthy:.2f}")
-    print(f"good records that became dead letters: {good_letters}")
-    sys.exit(1 if good_letters else 0)
-
-
-if __name__ == "__main__":
-    main()

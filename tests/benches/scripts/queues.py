@@ -1,12 +1,8 @@
-#!/usr/bin/env python3
-"""`make bench WHAT=queues`: 16 workers empty a queue of one partition with records of 1 KiB.
+"""The workers of the queue benchmark: Kafka's share consumers, and `bench queue-round` for HTTP and NATS.
 
-Tidegate syncs each lease and each acknowledgement. Kafka and NATS do not sync. Kafka's ShareConsumerPerformance works
-on Kafka and on Tidegate; its time for joining is left out. `bench queue-round` works over HTTP and on NATS. Each round
-has a new queue on the same records. KAFKA_HOME is a folder with Kafka's `libs`.
+Each round has a new queue on the same records.
 """
 
-import argparse
 import contextlib
 import itertools
 import json
@@ -16,15 +12,11 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
 import urllib.request
-from statistics import median
 
-from kafka_protocol import Case, Server, Tools, tidegate
-from servers import JVM_WARM_UP_SECONDS, PORT, start, start_kafka
+from kafka_protocol import Server
+from servers import PORT, start
 
-# The records of a round, by the records of a receive.
-RECORDS = {100: 300_000, 1: 20_000}
 NAMES = (f"round-{number}" for number in itertools.count())
 # Without the first two, Kafka's workers would wait for their assignments, and for each other.
 KAFKA_SETTINGS = """
@@ -78,20 +70,10 @@ def call(method, queue, body=None):
 
 
 class Contenders:
-    """Each method plays a round, and returns the acknowledged records a second."""
+    """Each method plays a round, and returns the acknowledged records per second.
 
-    def __init__(self, stack, folder):
-        self.bench = f"{folder}/bench"
-        self.ours = tidegate(stack, 1, f"{folder}/tidegate")
-        self.kafka = Server("Kafka", f"127.0.0.1:{PORT + 101}", start_kafka(stack, 1, PORT + 100, KAFKA_SETTINGS))
-        self.nats = Nats(stack)
-        self.tools = Tools(stack, [])
-
-    def fill(self, case):
-        for server in (self.ours, self.kafka):
-            self.tools.administer("create", server, case)
-            self.tools.produce(server, case)
-        self.nats.fill(case)
+    A subclass sets `bench`, `tools` and `nats`.
+    """
 
     def thin(self, protocol, address, name, case, batch):
         command = [self.bench, "queue-round", protocol, address, name, str(case.records), str(batch)]
@@ -116,51 +98,3 @@ class Contenders:
         arguments = ["--group", name, "--threads", 16, "--timeout", 60_000, *properties]
         found = self.tools.run("ShareConsumerPerformance", server, case, arguments, r", ([\d.]+), \d+, \d+\n")
         return float(found[1])
-
-    def all(self):
-        return {
-            "Tidegate, HTTP": (self.ours, self.over_http),
-            "NATS JetStream": (self.nats.server, self.on_nats),
-            "Kafka, share consumers": (self.kafka, lambda *work: self.share(self.kafka, *work)),
-            "Tidegate, share consumers": (self.ours, lambda *work: self.share(self.ours, *work)),
-        }
-
-
-def compare(contenders, case, batch, rounds, warm_up_seconds):
-    def play(server, step):
-        os.sync()
-        before = server.processor_seconds()
-        rate = step(case, batch)
-        return rate, (server.processor_seconds() - before) * 1e6 / case.records
-
-    warm_at = time.monotonic() + warm_up_seconds
-    while time.monotonic() < warm_at:
-        print("Kafka warms up:", play(*contenders["Kafka, share consumers"]), file=sys.stderr)
-    _, *played = [[play(*contender) for contender in contenders.values()] for _ in range(rounds + 1)]
-
-    ours = [of_round[0][0] for of_round in played]
-    for name, results in zip(contenders, zip(*played)):
-        rates, times = zip(*results)
-        ratios = [our / their for our, their in zip(ours, rates)]
-        spread = f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
-        print(f"| {batch} | {name} | {median(rates):,.0f} | {median(times):.1f} | {spread} |", flush=True)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("folder", help="it has the programs tidegate and bench")
-    parser.add_argument("--rounds", type=int, default=3)
-    options = parser.parse_args()
-
-    print("| records a receive | server and client | records/s | server's µs a record | Tidegate over HTTP to it |")
-    print("|---" * 5 + "|", flush=True)
-    with contextlib.ExitStack() as stack:
-        contenders = Contenders(stack, options.folder)
-        for number, (batch, records) in enumerate(RECORDS.items()):
-            case = Case(1, 1, 1024, records, f"jobs-{batch}")
-            contenders.fill(case)
-            compare(contenders.all(), case, batch, options.rounds, JVM_WARM_UP_SECONDS / (3 if number else 1))
-
-
-if __name__ == "__main__":
-    main()

@@ -1,10 +1,9 @@
-"""Starts and warms up the servers that the scripts measure."""
+"""Starts servers, and holds the settings that all benchmarks share."""
 
 import contextlib
 import http.client
 import json
 import os
-import re
 import subprocess
 import sys
 import tempfile
@@ -13,20 +12,11 @@ from pathlib import Path
 
 ORACLE = Path(__file__).resolve().parents[2] / "oracle"
 PORT = int(os.environ.get("PORT", 18280))
-TOLERANCE = float(os.environ.get("TOLERANCE", 0.1))
-MOST_WARM_UPS = 20
-# Two early rounds of a JVM can agree at half of its later rate.
-JVM_WARM_UP_SECONDS = int(os.environ.get("WARM_UP_SECONDS", 45))
 
 
 def java(*arguments):
     """The command that runs a class or a source file with Kafka's jars."""
     return ["java", "-Xmx1g", "-cp", f"{os.environ['KAFKA_HOME']}/libs/*", *map(str, arguments)]
-
-
-def processor_seconds(pids):
-    fields = [Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split() for pid in pids]
-    return sum(int(ticks) for of_pid in fields for ticks in of_pid[11:13]) / os.sysconf("SC_CLK_TCK")
 
 
 def start(stack, command):
@@ -66,28 +56,6 @@ def format_kafka(folder, nodes, port, setting):
         yield properties
 
 
-def start_kafka(stack, nodes, port, setting=""):
-    """Starts brokers on the ports after `port`, and returns their process ids."""
-    pids = []
-    folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-    for properties in format_kafka(folder, nodes, port, setting):
-        broker = start(stack, java("kafka.Kafka", properties))
-        # The last broker would wait minutes for a quorum.
-        stack.callback(broker.kill)
-        pids.append(broker.pid)
-    return pids
-
-
-def warm_up(name, measure_rate):
-    """Runs rounds until two in a row agree."""
-    rates = []
-    while len(rates) < 2 or abs(rates[-1] - rates[-2]) > TOLERANCE * max(rates[-2:]):
-        if len(rates) == MOST_WARM_UPS:
-            sys.exit(f"no two rounds of {name} in a row agree: {rates}")
-        rates.append(round(measure_rate()))
-    print(f"{name} has warmed up: {rates} a second", file=sys.stderr)
-
-
 class Node:
     """A single node on PORT, which ends with `stack`."""
 
@@ -100,10 +68,6 @@ class Node:
     def start(self):
         self.process = start(self.stack, self.command)
         self.until("/readyz")
-
-    def stop(self, signal):
-        self.process.send_signal(signal)
-        self.process.wait()
 
     def call(self, method, path, body=None):
         """Returns the body of a successful answer."""
@@ -123,6 +87,3 @@ class Node:
                     return
             time.sleep(0.01)
         sys.exit(f"the node does not answer {path} as expected; its exit code is {self.process.poll()}")
-
-    def resident_mib(self):
-        return int(re.search(r"VmRSS:\s*(\d+)", Path(f"/proc/{self.process.pid}/status").read_text())[1]) // 1024

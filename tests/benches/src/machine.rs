@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::Serialize;
-pub(crate) use tidegate_tests::usage::{cpu_seconds, resident_mib};
+pub(crate) use tidegate_tests::usage::cpu_seconds;
 
 use super::disk;
 

@@ -1,5 +1,6 @@
-//! `make bench`: compares a node with baselines that are measured in the same run, because absolute numbers from a
-//! shared machine mean little. The code calls a baseline a *limit*.
+//! The program `bench`, which the suites in `tests/benches/driver` run. It compares a node with baselines that are
+//! measured in the same run, because absolute numbers from a shared machine mean little. The code calls a baseline a
+//! *limit*.
 //!
 //! | module | subject |
 //! |---|---|
@@ -9,11 +10,8 @@
 //! | [`contender`] | one round against the node, a baseline or another server |
 //! | [`load`] | prebuilt requests over plain sockets |
 //! | [`bare`], [`disk`], [`peers`] | the baselines (HTTP alone, disk alone), and other servers |
-//! | [`waiting`] | waiting fetches, memory |
-//! | [`writing`] | syncs per request, deletion under load |
-//! | [`remembering`] | deduplication state for many idempotency keys and producers |
 //! | [`machine`], [`report`] | the description of the machine, and the formatted results |
-//! | [`groups`], [`live`] | `make bench WHAT=groups` and `make bench WHAT=live` |
+//! | [`live`] | `make bench WHAT=fan-out` |
 //! | [`controller`] | `make bench WHAT=controller` |
 //! | [`queues`] | the workers of `make bench WHAT=queues` |
 
@@ -23,19 +21,15 @@ mod bare;
 mod contender;
 mod controller;
 mod disk;
-mod groups;
 mod live;
 mod load;
 mod machine;
 mod peers;
 mod queues;
-mod remembering;
 mod report;
 mod row;
 mod steady;
-mod waiting;
 mod workload;
-mod writing;
 
 use std::fs;
 use std::io::Write;
@@ -52,28 +46,27 @@ use report::Report;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const USAGE: &str = "bench [--seconds N] [--rounds N] [--only WORKLOAD]… [--json FILE] [--write DOCUMENT] | controller | groups [IDLE] | live [PART]…";
+const USAGE: &str = "bench [--seconds N] [--rounds N] [--only WORKLOAD]… [--json FILE] | controller | live [PART]…";
 
 #[derive(Debug)]
 struct Arguments {
     seconds: f64,
     rounds: usize,
-    /// If empty, all workloads and other measurements run.
+    /// If empty, all workloads run.
     only: Vec<&'static str>,
     json: Option<PathBuf>,
-    document: Option<PathBuf>,
 }
 
 impl Arguments {
     fn parse(mut arguments: impl Iterator<Item = String>) -> anyhow::Result<Self> {
-        let mut parsed = Self { seconds: 3.0, rounds: 3, only: Vec::new(), json: None, document: None };
+        let mut parsed = Self { seconds: 3.0, rounds: 3, only: Vec::new(), json: None };
         while let Some(flag) = arguments.next() {
             let value = arguments.next().with_context(|| format!("{flag} needs a value: {USAGE}"))?;
             match flag.as_str() {
                 "--seconds" => parsed.seconds = value.parse().context("--seconds")?,
                 "--rounds" => parsed.rounds = value.parse().context("--rounds")?,
                 "--only" => {
-                    let known = || workload::ALL.into_iter().chain([remembering::ID]);
+                    let known = || workload::ALL.into_iter();
                     let all = || known().collect::<Vec<_>>().join(", ");
                     parsed.only.push(
                         known()
@@ -82,7 +75,6 @@ impl Arguments {
                     );
                 }
                 "--json" => parsed.json = Some(value.into()),
-                "--write" => parsed.document = Some(value.into()),
                 other => bail!("{other} means nothing: {USAGE}"),
             }
         }
@@ -98,7 +90,6 @@ fn main() -> ExitCode {
     let outcome = match arguments.peek().map(String::as_str) {
         Some("bare") => bare::serve(),
         Some("controller") => controller::run(),
-        Some("groups") => groups::run(arguments.nth(1)),
         Some("live") => live::run(arguments.skip(1).collect()),
         Some("queue-round") => queues::run(&Vec::from_iter(arguments.skip(1))),
         _ => Arguments::parse(arguments).and_then(run),
@@ -121,15 +112,8 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         workload::ALL.into_iter().filter(|id| arguments.only.is_empty() || arguments.only.contains(id)).collect();
     let command = std::env::args().skip(1).fold("bench".to_owned(), |text, argument| text + " " + &argument);
     let machine = Machine::detect(&folder)?;
-    let mut report = Report {
-        command,
-        seconds: arguments.seconds,
-        rounds: arguments.rounds,
-        machine,
-        rows: Vec::new(),
-        other: Vec::new(),
-        absent: Vec::new(),
-    };
+    let Arguments { seconds, rounds, .. } = arguments;
+    let mut report = Report { command, seconds, rounds, machine, rows: Vec::new(), absent: Vec::new() };
     for id in chosen {
         drop(writeln!(std::io::stderr(), "measuring {id}"));
         let prepared = workload::prepare(id).await.context(id)?;
@@ -138,21 +122,10 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             report.rows.push(row.measure(arguments.rounds, duration).await.context(id)?);
         }
     }
-    if arguments.only.is_empty() {
-        report.other = waiting::measure(duration).await?;
-        report.other.extend(writing::measure(duration).await?);
-    }
-    if arguments.only.is_empty() || arguments.only.contains(&remembering::ID) {
-        report.other.push(remembering::measure().await?);
-    }
     let table = report.markdown()?;
     println!("{table}");
     if let Some(path) = arguments.json {
         fs::write(&path, serde_json::to_string_pretty(&report)?).with_context(|| path.display().to_string())?;
-    }
-    if let Some(path) = arguments.document {
-        let document = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-        fs::write(&path, report::splice(&document, &table)?)?;
     }
     Ok(())
 }

@@ -1,17 +1,12 @@
-//! The results as a Markdown table, which replaces the text between two markers of a document, and as JSON.
+//! The results as a Markdown table and as JSON.
 
 use std::fmt::Write;
 
-use anyhow::Context;
 use serde::Serialize;
 
 use super::contender::Cell;
 use super::machine::Machine;
 use super::row::{Goal, Outcome, cpu_per_gigabyte};
-use super::waiting::Other;
-
-const BEGIN: &str = "<!-- make bench: begin -->";
-const END: &str = "<!-- make bench: end -->";
 
 /// The results of one run.
 #[derive(Debug, Serialize)]
@@ -21,7 +16,6 @@ pub(crate) struct Report {
     pub(crate) rounds: usize,
     pub(crate) machine: Machine,
     pub(crate) rows: Vec<Outcome>,
-    pub(crate) other: Vec<Other>,
     /// Programs that were not measured, and why.
     pub(crate) absent: Vec<String>,
 }
@@ -69,12 +63,6 @@ impl Report {
                 )?;
             }
         }
-        if !self.other.is_empty() {
-            writeln!(text, "\n| what | figure | goal |\n|---|---|---|")?;
-            for Other { what, figure, goal } in &self.other {
-                writeln!(text, "| {what} | {figure} | {goal} |")?;
-            }
-        }
         for absent in &self.absent {
             writeln!(text, "\nNot measured: {absent}.")?;
         }
@@ -100,31 +88,5 @@ fn time(microseconds: f64) -> String {
         us if us >= 1e4 => format!("{:.0} ms", us / 1e3),
         us if us >= 1e3 => format!("{:.1} ms", us / 1e3),
         us => format!("{us:.0} µs"),
-    }
-}
-
-/// Replaces the text between the markers in `document` by `table`.
-///
-/// # Errors
-/// The markers are missing or in the wrong order.
-pub(crate) fn splice(document: &str, table: &str) -> anyhow::Result<String> {
-    let (before, rest) = document.split_once(BEGIN).with_context(|| format!("the document has no line {BEGIN}"))?;
-    let (_, after) = rest.split_once(END).with_context(|| format!("the document has no line {END} after it"))?;
-    Ok(format!("{before}{BEGIN}\n{}\n{END}{after}", table.trim()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Only the text between the markers is replaced, and a second replacement changes nothing.
-    #[test]
-    fn only_text_between_the_markers_changes() {
-        let document = format!("# A\n\n{BEGIN}\nold\n{END}\n\nB\n");
-        let once = splice(&document, "new\n").unwrap();
-        assert_eq!(once, format!("# A\n\n{BEGIN}\nnew\n{END}\n\nB\n"));
-        assert_eq!(splice(&once, "new").unwrap(), once);
-        assert!(splice("no markers", "x").is_err());
-        assert!(splice(&format!("{END}{BEGIN}"), "x").is_err());
     }
 }

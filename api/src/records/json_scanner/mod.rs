@@ -3,7 +3,7 @@
 //! Each byte is checked. A value that is skipped is therefore valid JSON of bounded depth, and can be embedded in a
 //! response as it is.
 //!
-//! The scanner exists for its speed, which depends on inlining. After a change, measure it: `docs/BENCHMARKS.md`.
+//! The scanner exists for its speed, which depends on inlining. Measure each change with `api/fuzz/compare/run.py`.
 
 mod strings;
 

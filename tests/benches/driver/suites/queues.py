@@ -21,6 +21,7 @@ TITLE = "Queues and transactions"
 POSITION = 50
 SYNCED = "Kafka, synced"
 UNSYNCED = "Kafka, not synced"
+RECORDS = 300_000
 BATCH = 100
 CLIENTS = 64
 CLIENT_BACKOFF_MS = 100
@@ -68,7 +69,7 @@ def empty_queues(run):
     topic = next(run.topics)
     producers = [Producer(run, side, 1, KEEP_ALL, topic) for side in run.sides()]
     for producer in producers:
-        case = producer.fill(1000 * run.scaled(queues.RECORDS[BATCH] / 1000))
+        case = producer.fill(1000 * run.scaled(RECORDS / 1000))
 
     def step(work, *server):
         def play():

@@ -1,4 +1,4 @@
-//! `make bench WHAT=elections` and `WHAT=scale`: benchmarks on three nodes with default settings.
+//! `make faults WHAT=timings`: measurements on three nodes with default settings.
 //!
 //! | name | measures | setting |
 //! |---|---|---|
