@@ -295,10 +295,10 @@ fn unconfirmed() -> Assignment {
 #[test]
 fn an_unconfirmed_leader_reports_no_sequence_gap() {
     let mut fixture = Fixture::new(TopicConfig::default());
-    let mut buffered = fixture.numbered(1, 2);
+    let [_, mut buffered] = [0, 2].map(|sequence| fixture.numbered(1, sequence));
     fixture.write();
     fixture.leader.assign(&unconfirmed());
-    let mut new = fixture.numbered(2, 2);
+    let mut new = fixture.numbered(1, 3);
     fixture.write();
     let new = new.answer();
 

@@ -13,7 +13,7 @@ from servers import ORACLE
 
 from ..clients import Producer, Program, nats_server
 from ..jobs import Job, Stage
-from ..report import client_cell, figures, ratio, spread
+from ..report import client_cell, counted, figures, ratio, spread
 from ..rounds import Contender, log_round
 from ..sides import KEEP_ALL
 
@@ -21,11 +21,13 @@ TITLE = "Queues and transactions"
 POSITION = 50
 SYNCED = "Kafka, synced"
 UNSYNCED = "Kafka, not synced"
-RECORDS = 300_000
-BATCH = 100
+# The size of the backlog, by the number of records that a worker takes at a time.
+RECORDS = {100: 300_000, 1: 6_000}
 CLIENTS = 64
 CLIENT_BACKOFF_MS = 100
-WORKERS = (f"queue workers, {BATCH} records at a time", f"消费队列，每次 {BATCH} 条消息")
+WORKERS = {
+    batch: (f"queue workers, {counted(batch, 'record')} at a time", f"消费队列，每次 {batch} 条消息") for batch in RECORDS
+}
 TRANSACTIONS = (f"transactions, {CLIENTS} clients", f"事务，{CLIENTS} 个客户端")
 PUSH = "push endpoints"
 PUSH_ROUNDS = 2
@@ -63,17 +65,17 @@ class Workers(queues.Contenders):
         self.nats = queues.Nats(run.stack) if nats_server() else None
 
 
-def empty_queues(run):
+def empty_queues(batch, run):
     ours, *brokers = run.sides()
     workers = Workers(run)
     topic = next(run.topics)
     producers = [Producer(run, side, 1, KEEP_ALL, topic) for side in run.sides()]
     for producer in producers:
-        case = producer.fill(1000 * run.scaled(RECORDS / 1000))
+        case = producer.fill(1000 * run.scaled(RECORDS[batch] / 1000))
 
     def step(work, *server):
         def play():
-            rate = work(*server, case, BATCH)
+            rate = work(*server, case, batch)
             return {"records": case.records, "rate": rate, "seconds": case.records / rate}
 
         return play
@@ -131,7 +133,7 @@ def deliver(run):
 
 
 JOBS = [
-    Job(WORKERS[0], Stage.OTHER_ONE_NODE, empty_queues),
+    *(Job(WORKERS[batch][0], Stage.OTHER_ONE_NODE, functools.partial(empty_queues, batch)) for batch in RECORDS),
     Job(TRANSACTIONS[0], Stage.OTHER_ONE_NODE, commit),
     Job(PUSH, Stage.OTHER, deliver),
 ]
@@ -144,7 +146,7 @@ def describe(report, results):
         this is one request. A ratio divides the throughput in the workload's first row by that in its own row.""",
         *["workload", "server", *FIGURES],
     )
-    for names in (WORKERS, TRANSACTIONS):
+    for names in (*WORKERS.values(), TRANSACTIONS):
         if not (rounds := results.get(names[0])):
             continue
         ours = rounds["Tidegate, HTTP"]
