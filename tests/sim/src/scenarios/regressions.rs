@@ -20,7 +20,6 @@ use tidegate_types::{
 };
 use tokio::time::sleep;
 
-use super::damage::{hold_replication_from_c, until_same_metadata};
 use super::steps::*;
 use crate::checks::until_healthy;
 use crate::client::{self, init_producer, kafka_batch, request, request_to, retry};
