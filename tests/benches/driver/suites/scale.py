@@ -16,7 +16,7 @@ from ..sides import EARLIER, Kafka, Tidegate
 TITLE = "Scale"
 POSITION = 60
 # Partitions, and the limit of open files. The smaller size also fits a server with an open file for each partition.
-SIZES = {"50,000 idle partitions, `ulimit -n 4096`": (50_000, 4096), "9,000 idle partitions": (9_000, None)}
+SIZES = {"50,000 idle partitions, `ulimit -n 4096`": (50_000, 4096), "8,000 idle partitions": (8_000, None)}
 # A round takes up to two minutes.
 ROUNDS = {"Tidegate": 2, EARLIER: 2, "Kafka": 1}
 # Kafka's controller rejects a request that creates more than 10,000 metadata records, and the topic itself is one.
