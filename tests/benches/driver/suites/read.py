@@ -13,7 +13,7 @@ from ..sides import KEEP_ALL
 TITLE = "Read"
 POSITION = 20
 RECORDS = 600_000
-WARM_UP_SECONDS = 15
+WARM_UP_SECONDS = (45, 75)
 GROUPS = (f"reader-{number}" for number in itertools.count())
 ROWS = {f"Kafka's consumer, {counted(partitions, 'partition')}": partitions for partitions in (1, 1000)}
 BASELINES = {
@@ -39,7 +39,7 @@ def compare(partitions, run):
 
     # The shared warm-up does not read. The last side is Kafka, if it runs.
     last = producers[-1].side.name
-    run.warm_up(last, contenders[last], WARM_UP_SECONDS, WARM_UP_SECONDS)
+    run.warm_up(last, contenders[last], *WARM_UP_SECONDS)
     rounds = run.alternate(contenders)
     for producer in producers:
         producer.finish()
