@@ -67,7 +67,7 @@ pub(super) struct LogTask {
 
 impl Receiver for LogTask {
     /// Runs until the partition is closed, or until only a message can bring more work.
-    async fn run(mut self: Box<Self>, mut inbox: Inbox) {
+    async fn run(mut self: Box<Self>, mut inbox: Inbox<Self>) {
         self.receive(&inbox);
         loop {
             self.start_next_job();
@@ -184,7 +184,7 @@ impl LogTask {
     }
 
     /// Handles the messages that have arrived.
-    fn receive(&mut self, inbox: &Inbox) {
+    fn receive(&mut self, inbox: &Inbox<Self>) {
         for message in inbox.take() {
             match message {
                 Message::Append(append) => self.leader.push(*append),

@@ -19,7 +19,6 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::coop::cooperative;
 
-use super::log_task::LogTask;
 use super::role::{Assignment, ReplicaProgress};
 use crate::stored::append::Append;
 
@@ -101,8 +100,8 @@ impl Message {
     }
 }
 
-/// The queue of messages for one partition. The receiver `R` is a parameter only so that tests can replace it.
-pub(super) struct Mailbox<R = LogTask> {
+/// The queue of messages for one partition, whose log task is the receiver `R`.
+pub(super) struct Mailbox<R> {
     /// The runtime that runs the receiver. A message may be sent from any thread.
     runtime: Handle,
     state: Mutex<State<R>>,
@@ -178,7 +177,7 @@ impl<R: Receiver> Mailbox<R> {
 }
 
 /// The running task's end of a mailbox. Dropping it closes the mailbox.
-pub(super) struct Inbox<R = LogTask> {
+pub(super) struct Inbox<R> {
     mailbox: Arc<Mailbox<R>>,
     is_parked: bool,
 }

@@ -81,7 +81,7 @@ use crate::stored::append::{
 #[derive(Debug)]
 pub(crate) struct Partition {
     id: TopicPartition,
-    mailbox: Arc<Mailbox>,
+    mailbox: Arc<Mailbox<LogTask>>,
     limits: OnceLock<Box<PartitionLimits>>,
     guards: Mutex<VerificationGuards>,
     stall: Mutex<Option<StableOffsetStall>>,
@@ -123,7 +123,7 @@ struct LatestRole {
 #[derive(Debug)]
 pub(crate) struct AppendSlot {
     admitted: Permits,
-    mailbox: Arc<Mailbox>,
+    mailbox: Arc<Mailbox<LogTask>>,
     /// Forwards the append to the next leader if the leadership ends before it is written.
     pub(crate) redirect: Option<Box<dyn Redirect>>,
     /// Whether the producer's batches always arrive in sequence order; see [`Append::is_in_order`].

@@ -122,7 +122,8 @@ impl PartitionRegistry {
         let mut opening = stream::iter(new)
             .map(|(index, assignment)| {
                 let log = created.remove(&index);
-                async move { (index, self.open_partition(topic, context, index, assignment, log, Attempt::First).await) }
+                let slot = self.open_partition(topic, context, index, assignment, log, Attempt::First);
+                async move { (index, slot.await) }
             })
             .buffer_unordered(if is_starting { self.config.recovery_threads.max(1) } else { AT_ONCE_MAX });
         let mut slots = Slots::new();

@@ -8,14 +8,13 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::cluster_config::ControllerConfig;
 use tidegate_types::group_config::{GroupConfig, ShareConfig};
 use tidegate_types::{
-    ClusterId, Encoding, GroupId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName,
-    cluster_config,
+    ClusterId, Encoding, GroupId, NodeId, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName, cluster_config,
 };
 
-use super::election::ElectionState;
 pub use super::growth::{EarlierCount, Growth};
 use super::history::{RetiredNames, TopicHistory};
 pub use super::node::{KafkaAddress, Node, NodeProcess, NodeState, Roles};
+pub use super::partition::{PartitionMove, PartitionState};
 pub use super::partition_list::PartitionList;
 pub use super::producers::{BoundEpochs, Producer, Producers};
 pub use super::producers::{owner_and_name, stored_name};
@@ -221,17 +220,6 @@ pub struct Reassignment {
     pub is_cancelled: bool,
 }
 
-/// The move of one partition to other replicas.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PartitionMove {
-    /// The id of the [`Reassignment`].
-    pub reassignment: u64,
-    /// The replicas before the move.
-    pub origin: Vec<NodeId>,
-    /// The replicas after the move.
-    pub target: Vec<NodeId>,
-}
-
 #[derive(Debug, Clone, PartialEq)]
 pub struct Topic {
     /// The internal id, which identifies the topic's logs. It is never reused, not even by a restored topic.
@@ -279,51 +267,5 @@ impl Topic {
             topic: self.name.clone(),
             partition: PartitionIndex::new(index),
         })
-    }
-}
-
-/// The replicas of a partition, and its leader.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PartitionState {
-    /// The nodes with a copy of the partition, the preferred leader first.
-    pub replicas: Vec<NodeId>,
-    /// The in-sync replicas (ISR), which have all acknowledged records.
-    pub in_sync: Vec<NodeId>,
-    /// The node that accepts writes; `None` if the partition is offline.
-    pub leader: Option<NodeId>,
-    /// The leader epoch. It rises with each election of a leader.
-    pub leader_epoch: LeaderEpoch,
-    /// The partition epoch. It rises with each change that the controller makes.
-    pub partition_epoch: u32,
-    /// The eligible leader replicas (KIP-966). They have left the ISR, but the high watermark has not moved since, so
-    /// they too had all acknowledged records.
-    pub eligible: Vec<NodeId>,
-    /// The move in progress. Until it ends, `replicas` has the old and the new replicas.
-    pub moving: Option<Box<PartitionMove>>,
-    /// What the controller knows about the replicas' logs, for electing a leader after restarts.
-    pub election: ElectionState,
-}
-
-impl PartitionState {
-    /// The partition's replicas, excluding those that a reassignment in progress is adding.
-    pub fn settled_replicas(&self) -> &[NodeId] {
-        self.moving.as_ref().map_or(&self.replicas, |moving| &moving.origin)
-    }
-
-    /// The replicas that the partition has when its move, if any, is complete.
-    pub fn target_replicas(&self) -> &[NodeId] {
-        self.moving.as_ref().map_or(&self.replicas, |moving| &moving.target)
-    }
-
-    /// The number of in-sync replicas that an `acks=all` write needs: `min.insync.replicas` if it is set, otherwise a
-    /// majority of the replicas (2 of 3). It never exceeds the number of replicas.
-    pub fn in_sync_min(&self, config: &TopicConfig) -> usize {
-        let replicas = self.settled_replicas().len();
-        config.in_sync_min.unwrap_or(replicas / 2 + 1).min(replicas)
-    }
-
-    /// Whether fewer replicas are in sync than the partition should have.
-    pub fn is_under_replicated(&self) -> bool {
-        self.in_sync.len() < self.settled_replicas().len()
     }
 }

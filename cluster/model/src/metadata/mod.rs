@@ -13,7 +13,7 @@
 //! | [`command`] | changes of the metadata: the entries of Raft's log |
 //! | [`election`] | what is known about the logs of replicas that have restarted |
 //! | [`image`], [`node`] | the metadata that brokers read |
-//! | `partition_list` | a topic's partitions, and an index of their replicas by node |
+//! | `partition`, `partition_list` | a topic's partitions, and an index of their replicas by node |
 //! | `growth` | a topic's earlier partition counts |
 //! | [`history`] | removed tombstones, and the logs from which a topic was restored |
 //! | [`version`] | cluster versions |
@@ -27,6 +27,7 @@ mod growth;
 pub mod history;
 pub mod image;
 pub mod node;
+mod partition;
 mod partition_list;
 pub mod producers;
 pub mod queue;

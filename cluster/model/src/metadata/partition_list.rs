@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tidegate_types::{NodeId, PartitionIndex};
 
-use super::image::PartitionState;
+use super::partition::PartitionState;
 
 /// The number of partitions in each chunk except the last.
 const CHUNK_PARTITIONS: usize = 16;
@@ -138,7 +138,7 @@ mod tests {
 
     use super::*;
     use crate::metadata::election::ElectionState;
-    use crate::metadata::image::PartitionMove;
+    use crate::metadata::partition::PartitionMove;
 
     /// A partition on up to three nodes. If it is moving, it had only the first of them before the move.
     fn partition() -> impl Strategy<Value = PartitionState> {
