@@ -1,4 +1,4 @@
-//! What a partition's handle and its log task share: the node-wide services and settings, and the topic's config.
+//! What a partition uses but does not own: the node-wide services and settings, and the topic's config.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,10 @@
 //! Tracks who currently owns a partition's log: the log task, or a disk thread that has borrowed it for one job.
 
+use std::sync::Arc;
+
 use tidegate_model::error::Error;
 use tidegate_storage::{DiskPool, PartitionLog, WriteMode};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::mailbox::Reply;
 use super::write_batch::WriteBatch;
@@ -33,10 +35,12 @@ pub(super) enum LogSlot {
 }
 
 impl LogSlot {
-    /// Gives the log to a disk thread. With `sync`, the log is synced after the job.
+    /// Gives the log to a disk thread. With `sync`, the log is synced after the job. Without it, a background
+    /// sync may follow the job, and `synced` is notified when that sync finishes.
     pub(super) fn submit(
         disk: &DiskPool,
-        mut log: Box<PartitionLog>,
+        synced: &Arc<Notify>,
+        log: Box<PartitionLog>,
         sync: Option<WriteMode>,
         job: impl FnOnce(&mut PartitionLog) -> JobOutcome + Send + 'static,
     ) -> Self {
@@ -48,10 +52,10 @@ impl LogSlot {
         let job = move |log: &mut PartitionLog| (job(log), log.keep_within_file_limit());
         match sync {
             Some(mode) => disk.write_and_sync(log, mode, job, send),
-            None => disk.submit(move || {
-                let done = job(&mut log);
-                send(log, done, Ok(()));
-            }),
+            None => {
+                let synced = Arc::clone(synced);
+                disk.write(log, move || synced.notify_one(), job, move |log, done| send(log, done, Ok(())));
+            }
         }
         Self::Busy(returned)
     }

@@ -25,11 +25,11 @@ use tidegate_model::metadata::election::LogEnd;
 use tidegate_model::metadata::image::NodeState;
 use tidegate_storage::{LogConfig, LogReader, PartitionLog};
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{Moment, NodeId, Offset, TopicId, TopicPartition};
+use tidegate_types::{Moment, NodeId, Offset, TopicConfig, TopicId, TopicPartition};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
-use super::context::{PartitionContext, SharedConfig};
+use super::context::PartitionContext;
 use super::directory_tasks::DirectoryTasks;
 use super::disk_faults::DiskFaults;
 use super::leader::{Leader, LeaderContext};
@@ -46,7 +46,8 @@ pub(super) struct LogTask {
     id: TopicPartition,
     topic: TopicId,
     context: Arc<PartitionContext>,
-    config: Arc<SharedConfig>,
+    /// Changes only together with the leader's durability, because a write must be synced if the leader waits for that.
+    config: Arc<TopicConfig>,
     log: LogSlot,
     reader: LogReader,
     /// Notified when a background sync finishes.
@@ -119,12 +120,12 @@ impl LogTask {
         id: TopicPartition,
         assignment: &Assignment,
         log: PartitionLog,
-        config: Arc<SharedConfig>,
+        config: Arc<TopicConfig>,
         context: Arc<PartitionContext>,
         reporter: Reporter,
         tasks: DirectoryTasks,
     ) -> Self {
-        let mut leader = Leader::new(assignment, config.get().durability, &log);
+        let mut leader = Leader::new(assignment, config.durability, &log);
         leader.restore(log.saved_high_watermark());
 
         let memory = MemoryUsage::new(Arc::clone(&context.memory), log.producers(), Instant::now());
@@ -192,7 +193,7 @@ impl LogTask {
                 Message::Assign(assignment) => self.hand_over.push(*assignment),
                 Message::Interrupted(epoch) => self.hand_over.interrupted = epoch,
                 Message::Confirm => self.leader.request_confirmation(),
-                Message::Configure => self.apply_config(),
+                Message::Configure(config) => self.apply_config(config),
                 Message::Replica(progress) => {
                     self.leader.note_progress(*progress);
                     self.update_offsets();
@@ -230,17 +231,19 @@ impl LogTask {
             return LogSlot::Idle(log);
         }
         let now = self.context.clock.moment();
-        let config = self.config.get();
+        let config = Arc::clone(&self.config);
         log.set_config(LogConfig::from(&*config));
         self.drop_expired_producers(&mut log, now, instant);
         // A log that is being closed is repaired by the next start.
         if self.closing.is_empty() && self.faults.repair_at().is_some_and(|at| at <= instant) {
             self.faults.clear_schedule();
-            return LogSlot::submit(&self.context.disk, log, None, move |log| JobOutcome::Repaired(log.repair(now)));
+            let repair = move |log: &mut PartitionLog| JobOutcome::Repaired(log.repair(now));
+            return LogSlot::submit(&self.context.disk, &self.synced, log, None, repair);
         }
         if let Some(job) = self.jobs.pop_front() {
             let sync = job.synced.map(|append| append.mode(&log));
-            return LogSlot::submit(&self.context.disk, log, sync, |log| JobOutcome::Job((job.run)(Some(log))));
+            let run = |log: &mut PartitionLog| JobOutcome::Job((job.run)(Some(log)));
+            return LogSlot::submit(&self.context.disk, &self.synced, log, sync, run);
         }
         let image = Arc::clone(&self.context.metadata.borrow().image);
         let topic = image.topic(self.id.topic.as_str());
@@ -270,7 +273,7 @@ impl LogTask {
         let is_awaited = config.durability == Durability::Fsync && !self.is_sole_replica();
         let (sender, written) = is_awaited.then(oneshot::channel).unzip();
         self.written = written;
-        LogSlot::submit(&self.context.disk, log, sync, move |log| {
+        LogSlot::submit(&self.context.disk, &self.synced, log, sync, move |log| {
             let result = write.run(log, &counts);
             if let Some(sender) = sender.filter(|_| result.is_ok()) {
                 // The task may have ended with its runtime.
@@ -360,12 +363,12 @@ impl LogTask {
         }
     }
 
-    fn apply_config(&mut self) {
-        let config = self.config.get();
+    fn apply_config(&mut self, config: Arc<TopicConfig>) {
         if let LogSlot::Idle(log) = &mut self.log {
             log.set_config(LogConfig::from(&*config));
         }
         self.leader.set_durability(config.durability);
+        self.config = config;
         self.flush_at = None;
         self.update_offsets();
     }
@@ -384,7 +387,7 @@ impl LogTask {
             self.context.role_changes.send_modify(|changes| *changes += 1);
         }
         self.leader.release();
-        let interval = (offsets.synced_end < offsets.log_end).then(|| self.config.get().flush_interval).flatten();
+        let interval = self.config.flush_interval.filter(|_| offsets.synced_end < offsets.log_end);
         self.flush_at = interval.and_then(|interval| self.flush_at.or_else(|| Instant::now().checked_add(interval)));
     }
 

@@ -14,7 +14,7 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tidegate_model::error::Error;
 use tidegate_storage::{PartitionLog, WriteMode};
-use tidegate_types::{LeaderEpoch, Offset};
+use tidegate_types::{LeaderEpoch, Offset, TopicConfig};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::coop::cooperative;
@@ -79,7 +79,7 @@ pub(super) enum Message {
     /// Makes a new leader confirm its in-sync replicas to the controller, even if the partition is idle.
     Confirm,
     /// The topic's config has changed.
-    Configure,
+    Configure(Arc<TopicConfig>),
     /// Closes the log after everything before this message. The reply is the synced end of the log.
     Close(oneshot::Sender<Result<Offset, Error>>),
 }
@@ -94,7 +94,7 @@ impl Message {
             | Self::Replica(_)
             | Self::Interrupted(_)
             | Self::Confirm
-            | Self::Configure
+            | Self::Configure(_)
             | Self::Close(_) => {}
         }
     }
@@ -242,7 +242,13 @@ impl<R> Drop for Inbox<R> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use tokio::time::timeout;
+
     use super::*;
+
+    const LONG: Duration = Duration::from_secs(60);
 
     /// Records the epochs of the messages that it gets, and parks as often as it can.
     struct Recorder(Vec<i32>);
@@ -281,7 +287,8 @@ mod tests {
             sender.send(Message::Close(reply));
         });
 
-        assert_eq!(received.await.unwrap().unwrap().get(), 20_000);
+        let received = timeout(LONG, received).await.expect("the last message is never received");
+        assert_eq!(received.unwrap().unwrap().get(), 20_000);
         thread.join().unwrap();
         assert!(!mailbox.send(Message::Confirm));
     }
@@ -292,7 +299,7 @@ mod tests {
         let (reply, closed) = oneshot::channel();
         assert!(mailbox.send(Message::Confirm) && mailbox.send(Message::Close(reply)));
 
-        assert!(closed.await.is_err());
+        assert!(timeout(LONG, closed).await.expect("the wait never ends").is_err());
         assert!(!mailbox.send(Message::Confirm));
     }
 }

@@ -148,7 +148,6 @@ impl Partition {
         let reader = log.reader();
         let compactor = log.compactor();
         let keys = log.producers().keys().clone();
-        let config = Arc::new(SharedConfig::new(config));
         let tasks = DirectoryTasks::new();
         let task = Box::new(LogTask::new(
             id.clone(),
@@ -167,7 +166,7 @@ impl Partition {
             limits: OnceLock::new(),
             guards: Mutex::default(),
             stall: Mutex::default(),
-            config,
+            config: Arc::new(SharedConfig::new(config)),
             offsets,
             reader,
             compactor,
@@ -402,10 +401,10 @@ impl Partition {
         closed.await.map_err(|_| Error::LeaderUnavailable)?
     }
 
-    /// Sets the topic's new config. The next write already uses it.
+    /// Sets the topic's new config. Appends that are queued from now on already use it.
     pub(crate) fn configure(&self, config: Arc<TopicConfig>) {
-        self.config.set(config);
-        self.mailbox.send(Message::Configure);
+        self.config.set(Arc::clone(&config));
+        self.mailbox.send(Message::Configure(config));
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use tidegate_model::error::Error;
 use tidegate_types::Offset;
+use tidegate_types::topic_config::Durability;
 
 use crate::stored::append::{AppendReceipt, AppendReply};
 
@@ -36,6 +37,13 @@ impl PendingAcks {
 
     pub(super) fn push_rejection(&mut self, rejection: Rejection) {
         self.rejections.push_back(rejection);
+    }
+
+    /// Lets no waiting append report more than `durability`, because the high watermark now requires no more.
+    pub(super) fn limit_durability(&mut self, durability: Durability) {
+        for (_, receipt) in &mut self.queue {
+            receipt.durability = receipt.durability.weaker(durability);
+        }
     }
 
     pub(super) fn shrink_to_fit(&mut self) {
@@ -71,7 +79,6 @@ impl PendingAcks {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_types::topic_config::Durability;
     use tokio::sync::oneshot;
 
     use super::*;

@@ -11,14 +11,18 @@ use tidegate_storage::io::{Failure, FaultPlan, Faulty, Operation};
 use tidegate_storage::{DiskPool, Store};
 use tidegate_types::producer_id::IDEMPOTENCY_KEY_IDS;
 use tidegate_types::time::ManualClock;
+use tidegate_types::topic_config::Durability;
 use tidegate_types::{
     Clock, Encoding, Limits, NodeId, PartitionIndex, ProducerSequence, RecordSetBuilder, Timestamp, TopicId, TopicName,
 };
 use uuid::Uuid;
 
+use super::role::{FollowerReport, ReplicaProgress};
 use super::*;
 use crate::idempotence::MemoryLimit;
 use crate::limits::LimitKind;
+use crate::peer::body::BodyPart;
+use crate::peer::replication::LogEnds;
 
 struct Fixture {
     partition: Arc<Partition>,
@@ -30,14 +34,17 @@ struct Fixture {
 
 impl Fixture {
     fn start() -> Self {
+        Self::start_as(&Assignment::sole_leader(LeaderEpoch::ZERO), &TopicConfig::default(), &Limits::default())
+    }
+
+    fn start_as(assignment: &Assignment, config: &TopicConfig, limits: &Limits) -> Self {
         let disk = Faulty::new();
         let pool = Arc::new(DiskPool::new(1, ()).unwrap());
         let clock = Arc::new(ManualClock::at(Timestamp::from_millis(1_763_709_600_000)));
         let memory = MemoryLimit::new(usize::MAX, Duration::from_millis(1));
         let id = TopicPartition { topic: TopicName::new("t").unwrap(), partition: PartitionIndex::new(0) };
         let store = Store::open(Arc::new(disk.clone()), Path::new("/data"), NodeId::new(1), Uuid::nil()).unwrap();
-        let config = TopicConfig::default();
-        let (log, _) = store.open_log(&id, TopicId::new(Uuid::nil()), &config, clock.moment()).unwrap();
+        let (log, _) = store.open_log(&id, TopicId::new(Uuid::nil()), config, clock.moment()).unwrap();
         let context = PartitionContext {
             disk: Arc::clone(&pool),
             clock: Arc::clone(&clock) as _,
@@ -49,15 +56,15 @@ impl Fixture {
             appends: Limit::new(LimitKind::Requests, usize::MAX),
             links: super::replication::link::Links::none(),
             proposals: Arc::default(),
-            limits: Arc::new(crate::limits::NodeLimits::new(&Limits::default(), 1)),
-            queue_size: (&Limits::default()).into(),
+            limits: Arc::new(crate::limits::NodeLimits::new(limits, 1)),
+            queue_size: limits.into(),
             urgent_trims: Limit::new(LimitKind::Trims, 1),
             role_changes: watch::Sender::new(0),
         };
         let reporter =
             crate::faults::Faults::new(Arc::clone(&clock) as _).reporter(TopicId::new(Uuid::nil()), id.clone());
-        let context = context.for_topic(&id.topic, &config);
-        let partition = Partition::start(id, &Assignment::sole_leader(LeaderEpoch::ZERO), log, context, reporter);
+        let context = context.for_topic(&id.topic, config);
+        let partition = Partition::start(id, assignment, log, context, reporter);
         Self { partition, pool, disk, clock, memory }
     }
 
@@ -70,10 +77,14 @@ impl Fixture {
 
     /// Queues two records under the idempotency key `key`.
     fn append(&self, key: i64) -> PendingAppend {
+        self.append_values(key, b"v")
+    }
+
+    fn append_values(&self, key: i64, value: &[u8]) -> PendingAppend {
         let limits = Limits::default();
         let mut set = RecordSetBuilder::with_capacity(&limits, 2, 0);
         for _ in 0..2 {
-            set.push(self.clock.wall(), Encoding::Text, None, Some(b"v"), [].into_iter()).unwrap();
+            set.push(self.clock.wall(), Encoding::Text, None, Some(value), [].into_iter()).unwrap();
         }
         let payload = Payload::Records { set: set.finish(), producer: Some(producer_at(key)) };
         self.partition.reserve(100, &Limit::new(LimitKind::Requests, 100)).unwrap().send(payload, 100, Acks::All)
@@ -175,4 +186,76 @@ async fn abandoned_lookups_do_not_pile_up_behind_a_stalled_disk() {
 
     assert!(matches!(look_up(), Some(Err(Error::Overloaded { .. }))));
     drop(held);
+}
+
+/// The log task reads no messages once it is closing, so it must finish with the config that it has.
+#[tokio::test]
+async fn a_config_change_does_not_keep_a_partition_from_closing() {
+    let fixture = Fixture::start();
+    let held = fixture.hold_disk();
+    let running = fixture.append(1);
+    tokio::task::yield_now().await;
+
+    let queued = fixture.append(2);
+    let mut closed = std::pin::pin!(fixture.partition.close());
+    assert!(closed.as_mut().now_or_never().is_none());
+    tokio::task::yield_now().await;
+
+    fixture.partition.configure(Arc::new(TopicConfig { durability: Durability::Replicated, ..TopicConfig::default() }));
+    drop(held);
+    let synced_end = tokio::time::timeout(Duration::from_secs(60), closed).await.expect("the log is never closed");
+    assert_eq!(synced_end.unwrap().get(), 4);
+    for append in [running, queued] {
+        append.wait(Duration::from_secs(60)).await.unwrap();
+    }
+}
+
+/// The follower has copied the records without a sync, so they are acknowledged as soon as the config changes.
+#[tokio::test]
+async fn an_append_does_not_report_a_sync_that_it_has_not_waited_for() {
+    let epoch = LeaderEpoch::ZERO;
+    let follower = OnlineNode { node: NodeId::new(2), online_since: 1 };
+    let leader = Assignment::all_in_sync(RoleChange::Leading { epoch }, &[NodeId::new(2)]);
+    let fixture = Fixture::start_as(&leader, &TopicConfig::default(), &Limits::default());
+    let append = fixture.append(1);
+    let log_end = fixture.partition.watch().wait_for(|now| now.log_end > Offset::ZERO).await.unwrap().log_end;
+
+    let ends = LogEnds { log_end, synced_end: Offset::ZERO };
+    let report = FollowerReport { ends, log_start: 0, is_full: false, added_by: None };
+    fixture.partition.mailbox.send(Message::Replica(ReplicaProgress::Follower { epoch, follower, report }.into()));
+    fixture.partition.configure(Arc::new(TopicConfig { durability: Durability::Replicated, ..TopicConfig::default() }));
+
+    assert_eq!(append.wait(Duration::from_secs(60)).await.unwrap().durability, Durability::Replicated);
+}
+
+/// A queued append may refer to the node. In a parked task, it would outlive the node's runtime.
+#[tokio::test]
+async fn a_partition_with_a_queued_append_keeps_its_task() {
+    let leader = Assignment::all_in_sync(RoleChange::Leading { epoch: LeaderEpoch::ZERO }, &[]);
+    let unconfirmed = Assignment { is_unconfirmed: true, followers: vec![NodeId::new(2)], ..leader };
+    let fixture = Fixture::start_as(&unconfirmed, &TopicConfig::default(), &Limits::default());
+    let _queued = fixture.append(1);
+    tokio::task::yield_now().await;
+
+    assert_eq!(fixture.partition.with_log(|log| log.log_end()).await.unwrap(), Offset::ZERO);
+    assert!(!fixture.partition.mailbox.is_parked());
+}
+
+#[tokio::test]
+async fn followers_get_copies_when_their_responses_hold_too_many_files() {
+    let limits = Limits { response_files: 8, ..Limits::default() };
+    let fixture = Fixture::start_as(&Assignment::sole_leader(LeaderEpoch::ZERO), &TopicConfig::default(), &limits);
+    fixture.append_values(1, &vec![b'v'; 32 << 10]).wait(Duration::from_secs(60)).await.unwrap();
+    fixture.partition.with_log(PartitionLog::seal_active).await.unwrap().unwrap();
+    let read = async || fixture.partition.read_for_follower(LeaderEpoch::ZERO, Offset::ZERO, None).await.unwrap().1;
+
+    let mut responses = Vec::new();
+    for _ in 0..=limits.response_files {
+        responses.extend(read().await);
+    }
+    assert!(matches!(responses[..], [BodyPart::Files(_), .., BodyPart::Bytes(_)]));
+    assert!(responses.iter().all(|response| response.bytes() == responses[0].bytes()));
+
+    drop(responses);
+    assert!(matches!(read().await, Some(BodyPart::Files(_))));
 }

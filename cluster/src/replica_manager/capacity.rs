@@ -78,8 +78,7 @@ impl PartitionRegistry {
     /// The pause between two scans of all partitions. It grows with their number up to ten times `shortest`, because
     /// the scans would otherwise keep an idle node busy.
     pub(crate) fn scan_pause(&self, shortest: Duration) -> Duration {
-        let partitions: usize = self.topics.load().values().map(|open| open.slots.len()).sum();
-        shortest * u32::try_from((partitions / PARTITIONS_PER_SCAN).clamp(1, 10)).unwrap_or(1)
+        shortest * pause_factor(self.topics.load().values().map(|open| open.slots.len()).sum())
     }
 
     /// Closes the files of idle partitions while few file descriptors are left for the partitions that are written.
@@ -151,6 +150,10 @@ impl PartitionRegistry {
     }
 }
 
+fn pause_factor(partitions: usize) -> u32 {
+    u32::try_from((partitions / PARTITIONS_PER_SCAN).clamp(1, 10)).unwrap_or(1)
+}
+
 /// Once three quarters of the limit are in use, files are closed until half of it is free.
 fn files_to_close(open: usize, limit: usize) -> usize {
     if open > limit - limit.div_ceil(4) { open - limit / 2 } else { 0 }
@@ -175,6 +178,11 @@ fn count_replicas(partitions: &[Vec<NodeId>]) -> BTreeMap<NodeId, usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn scans_of_many_partitions_are_rarer_but_never_stop() {
+        assert_eq!([0, 9_999, 10_000, 50_000, usize::MAX].map(pause_factor), [1, 1, 2, 10, 10]);
+    }
 
     #[test]
     fn the_longest_idle_files_are_closed_when_few_are_left() {

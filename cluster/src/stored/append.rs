@@ -99,8 +99,7 @@ pub struct AppendReceipt {
     pub last_offset: Offset,
     /// The timestamp assigned to the records, if the topic uses `LogAppendTime`.
     pub append_time: Option<Timestamp>,
-    /// The topic's durability when the records were written. The topic's config may have changed since the request
-    /// arrived.
+    /// The topic's durability. If it changed between the write and the acknowledgement, this is the weaker one.
     pub durability: Durability,
     /// Whether this request wrote the records or was a duplicate.
     pub origin: DuplicateStatus,

@@ -11,6 +11,9 @@ use crate::segment::disk::Disk;
 use crate::segment::torn_tail::UNSYNCED_BYTES_MAX;
 use crate::segment::{SegmentEnd, SyncGate};
 
+/// The fewest unsynced bytes that are synced ahead of a roll, unless a quarter of a segment is less.
+const EARLY_SYNC_BYTES_MIN: u64 = 1 << 20;
+
 /// A job that syncs a log's active segment in the background. The caller of [`PartitionLog::detach_sync`] must make
 /// sure that the returned job is run, because later sync requests rely on this job instead of creating another.
 #[derive(Debug)]
@@ -50,6 +53,23 @@ impl PartitionLog {
         let is_plain =
             self.active.as_ref().is_some_and(|active| active.bytes() < self.recorded_bytes + MANIFEST_INTERVAL_BYTES);
         self.is_writable() && self.synced_end < self.log_end && is_plain && !self.has_unsaved_first_records()
+    }
+
+    /// Whether a log that does not sync each append should start a background sync, so that its next roll has little
+    /// left to sync. Appends wait during a roll, and syncing a whole segment can take seconds.
+    ///
+    /// A sync is due when the segment has more unsynced bytes than free space, which happens each time that the free
+    /// space halves. It therefore ends before the roll if the disk is faster than the producers.
+    pub(crate) fn should_sync_before_roll(&self) -> bool {
+        let Some(active) = self.active.as_ref().filter(|_| self.synced_end < self.log_end) else { return false };
+        let unsynced_bytes = active.bytes().saturating_sub(self.synced_bytes);
+        let free_bytes = self.config.segment_bytes.saturating_sub(active.bytes());
+        let bytes_min = EARLY_SYNC_BYTES_MIN.min(self.config.segment_bytes / 4);
+
+        !self.config.syncs_each_append
+            && self.is_writable()
+            && self.detached_end.is_none()
+            && unsynced_bytes >= free_bytes.max(bytes_min)
     }
 
     /// Requests a background sync of all appended records. Returns `None` if an earlier [`DetachedSync`] is still
@@ -102,12 +122,10 @@ impl PartitionLog {
     /// Syncs the log if a background sync is pending and appending `incoming_bytes` would leave more than
     /// `UNSYNCED_BYTES_MAX` bytes unsynced. The limit is needed because a crash can leave all unsynced bytes
     /// incompletely written, and recovery treats damage longer than the limit as corruption instead of truncating it.
+    /// Recovery has no such limit for a log that does not sync each append.
     pub(super) fn bound_unsynced(&mut self, incoming_bytes: u64) -> Result<(), Error> {
         let bytes = self.active.as_ref().map_or(0, |active| active.bytes()) + incoming_bytes;
-        if self.detached_end.is_some() && bytes.saturating_sub(self.synced_bytes) > UNSYNCED_BYTES_MAX {
-            self.sync()
-        } else {
-            Ok(())
-        }
+        let is_bounded = self.config.syncs_each_append && self.detached_end.is_some();
+        if is_bounded && bytes.saturating_sub(self.synced_bytes) > UNSYNCED_BYTES_MAX { self.sync() } else { Ok(()) }
     }
 }

@@ -161,7 +161,8 @@ impl PartitionLog {
     fn truncate(&mut self, truncation: Truncation, kept: KeptPart) -> Result<(), Error> {
         // Readers of the old segment list must not open the file by its name any more.
         self.open_file()?;
-        if self.journal.is_unsettled {
+        // A background sync must end first, because its failure would be attributed to the next segment.
+        if self.journal.is_unsettled || self.detached_end.is_some() {
             self.sync()?;
         }
         self.void_journal()?;

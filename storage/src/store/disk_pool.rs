@@ -5,9 +5,11 @@
 //! | small | the journal's thread | one sync of the journal for all appends that wait |
 //! | small, but with a roll, a new epoch or compression | a thread of the pool | the same |
 //! | large, or the journal accepts no appends | a thread of the pool | a sync of its segment |
+//! | with `durability=replicated` | a thread of the pool | background syncs as the segment fills up, or the kernel |
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -76,6 +78,9 @@ struct Shared {
     jobs: Queue<Job>,
     journal_jobs: Queue<JournalJob>,
     observer: Box<dyn SyncObserver>,
+    /// How many more threads may sync a segment ahead of its roll. Evenly written partitions need such a sync at the
+    /// same time, so half of the threads are kept for other jobs.
+    early_syncs_left: AtomicUsize,
 }
 
 impl std::fmt::Debug for DiskPool {
@@ -196,7 +201,12 @@ impl DiskPool {
     /// # Errors
     /// If the system cannot start a thread.
     pub fn new(threads: usize, observer: impl SyncObserver + 'static) -> std::io::Result<Self> {
-        let shared = Arc::new(Shared { jobs: Queue::new(), journal_jobs: Queue::new(), observer: Box::new(observer) });
+        let shared = Arc::new(Shared {
+            jobs: Queue::new(),
+            journal_jobs: Queue::new(),
+            observer: Box::new(observer),
+            early_syncs_left: AtomicUsize::new(threads / 2),
+        });
         let mut pool = Self { shared: Arc::clone(&shared), threads: Vec::new(), journal_thread: None };
         for i in 0..threads.max(1) {
             let shared = Arc::clone(&shared);
@@ -215,6 +225,31 @@ impl DiskPool {
     /// Queues a job. It runs even if the pool is dropped right after.
     pub fn submit(&self, job: impl FnOnce() + Send + 'static) {
         self.shared.submit(job);
+    }
+
+    /// Runs `write` with the log, and calls `done` with the log and the result. The records need not be durable then.
+    ///
+    /// If the segment is filling up, the thread may go on to sync it in the background. `notify` runs after that sync,
+    /// and [`PartitionLog::take_detached_syncs`] collects its result.
+    pub fn write<T: Send + 'static>(
+        &self,
+        mut log: Box<PartitionLog>,
+        notify: impl Fn() + Send + 'static,
+        write: impl FnOnce(&mut PartitionLog) -> T + Send + 'static,
+        done: impl FnOnce(Box<PartitionLog>, T) + Send + 'static,
+    ) {
+        let shared = Arc::clone(&self.shared);
+        self.submit(move || {
+            let written = write(&mut log);
+            let left = &shared.early_syncs_left;
+            let take_turn = || left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+            if !log.should_sync_before_roll() || take_turn().is_err() {
+                return done(log, written);
+            }
+
+            shared.sync_detached(log, Box::new(move |log, _| done(log, written)), notify);
+            left.fetch_add(1, Ordering::Relaxed);
+        });
     }
 
     /// Runs `write` with the log and makes the log's records durable. Then calls `done` with the log, the result of

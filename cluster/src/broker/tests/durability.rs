@@ -37,6 +37,32 @@ async fn replicated_durability_does_not_sync() {
     node.stop().await;
 }
 
+/// With `durability=replicated`, a half-full segment is synced in the background, and appends do not wait for that.
+/// The node has two disk threads, so the second topic must not start such a sync at the same time.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_segment_is_synced_before_its_roll() {
+    let node = Node::start(Faulty::new()).await;
+    let config = [("durability", "replicated"), ("segment.bytes", "1048576")];
+    let topic = node.topic("first", &config).await;
+    let second = node.topic("second", &config).await;
+    let value = "v".repeat(100_000);
+    for topic in [&topic, &second] {
+        node.produce(topic, &[&value]).await.unwrap();
+    }
+
+    node.disk.set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
+    for topic in [&topic, &second].repeat(9) {
+        node.produce(topic, &[&value]).await.unwrap();
+    }
+
+    node.disk.set_plan(FaultPlan::default());
+    let mut offsets = node.broker.partitions().leading(&topic, PartitionIndex::new(0)).unwrap().watch();
+    until("the sync ends", offsets.wait_for(|now| now.synced_end.get() >= 6)).await.unwrap();
+    let node = node.crash(Crash::LoseAll).await;
+    assert!(node.read_all(&topic).await.len() >= 6);
+    node.stop().await;
+}
+
 /// Every append is answered while the topic's durability changes all the time, and no recovery point passes an unsynced
 /// record.
 #[tokio::test(flavor = "multi_thread")]

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::faults::{Availability, FaultKind};
+use crate::partition::{Assignment, RoleChange};
 
 /// The kind and partition of each fault, the worst first.
 fn found(node: &Node) -> Vec<(FaultKind, Option<String>)> {
@@ -167,4 +168,27 @@ async fn records_that_a_failed_sync_loses_end_the_epoch() {
         }
     }
     panic!("no failed sync has lost the record");
+}
+
+/// The runtime has one thread, so the test sees the new role before the node's own resignation has any effect.
+#[tokio::test]
+async fn a_leader_that_steps_down_without_a_fault_is_found_by_the_next_scan() {
+    let node = Node::start(Faulty::new()).await;
+    let topic = node.topic("t", &[]).await;
+    node.produce(&topic, &["v"]).await.unwrap();
+    let registry = node.broker.partitions();
+    let mut scanned = None;
+    assert!(registry.resignations(&mut scanned).is_empty() && scanned.is_some());
+
+    let partition = registry.leading(&topic, PartitionIndex::new(0)).unwrap();
+    let epoch = partition.epoch();
+    let role = RoleChange::Following { leader: None, epoch };
+    partition.retire(Assignment::all_in_sync(role, &[]));
+    until("the leader steps down", partition.watch().wait_for(|now| now.role == role)).await.unwrap();
+
+    // A failed proposal must be repeated, although no role has changed since the last scan.
+    for _ in 0..2 {
+        assert_eq!(registry.resignations(&mut scanned), [((topic.id, PartitionIndex::new(0)), epoch)]);
+    }
+    node.stop().await;
 }

@@ -140,6 +140,7 @@ impl Leader {
 
     pub(super) fn set_durability(&mut self, durability: Durability) {
         self.high_watermark.set_durability(durability);
+        self.pending.limit_durability(durability);
     }
 
     /// Whether the topic has `durability=fsync` and some written records are not synced to disk yet.

@@ -25,6 +25,7 @@ pub const ALL: &[Workload] = scenarios![
     compaction_survives_errors,
     a_restart_finishes_a_failed_truncation,
     a_segment_is_rewritten_after_a_failed_sync,
+    a_failed_sync_ahead_of_a_roll_is_repaired,
     a_retry_succeeds_although_its_timestamps_are_unreadable,
     a_queue_reports_an_unreadable_log_and_then_continues,
     a_transaction_ends_only_when_its_partition_is_back,
@@ -194,6 +195,32 @@ async fn a_segment_is_rewritten_after_a_failed_sync() {
     until_logged(&["rewriting the segment because", "could not preserve the file's modification time"]).await;
     log.write().await;
     log.verify_recovery().await;
+}
+
+/// With `durability=replicated`, leaders and followers sync a half-full segment in the background.
+async fn a_failed_sync_ahead_of_a_roll_is_repaired() {
+    let cases: [(_, &[_]); 2] = [("led", &[C]), ("followed", &[A, B, C])];
+    for (topic, replicas) in cases {
+        let mut log = Log::create(topic, replicas, &[("durability", "replicated"), ("segment.ms", "3600000")]).await;
+        log.write().await;
+
+        let errors = fail(Sync, &format!("{topic}-0/{:020}.log", 0));
+        let write = |gateway: &'static Gateway| async move {
+            let mut produce = gateway.produce(&*gateway.topic(topic)?, ProduceOptions::default())?;
+            produce.push(&new_record(None, Some(&vec![0; 200_000])))?;
+            Ok(produce.submit()?.wait(Duration::from_secs(4)).await?)
+        };
+        for _ in 0..3 {
+            retry("produce", write).await.unwrap();
+        }
+        until_logged(&["the log rejects writes until"]).await;
+
+        drop(errors);
+        until_healthy().await;
+        log.write().await;
+        log.trim(1).await;
+        log.verify_after_kill().await;
+    }
 }
 
 async fn a_retry_succeeds_although_its_timestamps_are_unreadable() {
