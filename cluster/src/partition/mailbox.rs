@@ -279,7 +279,7 @@ mod tests {
         let mailbox = Mailbox::start(Box::new(Recorder(Vec::new())));
         let (reply, received) = oneshot::channel();
         let sender = Arc::clone(&mailbox);
-        let thread = std::thread::spawn(move || {
+        let sending = tokio::task::spawn_blocking(move || {
             for epoch in 0..20_000 {
                 assert!(sender.send(Message::Interrupted(Some(LeaderEpoch::new(epoch)))));
                 std::thread::yield_now();
@@ -287,9 +287,10 @@ mod tests {
             sender.send(Message::Close(reply));
         });
 
+        // The deadline starts after the last message, because each yield takes milliseconds on a busy machine.
+        sending.await.unwrap();
         let received = timeout(LONG, received).await.expect("the last message is never received");
         assert_eq!(received.unwrap().unwrap().get(), 20_000);
-        thread.join().unwrap();
         assert!(!mailbox.send(Message::Confirm));
     }
 
