@@ -178,6 +178,10 @@ impl Rule {
         match (self.need, self.segment) {
             (Need::Administrator, _) => caller.authorize_administrator(),
             (Need::Permission(operation, ResourceType::Cluster), _) => caller.authorize(operation, Resource::CLUSTER),
+            // The gateway decides later whether a token with `scope.keys` may use the request's keys.
+            (Need::Permission(operation, ResourceType::Topic), Some(segment)) => {
+                caller.authorize_some_keys(operation, &decoded_segment(path, segment))
+            }
             (Need::Permission(operation, resource_type), Some(segment)) => {
                 caller.authorize(operation, Resource { resource_type, name: &decoded_segment(path, segment) })
             }

@@ -69,6 +69,7 @@ pub(crate) struct Permissions {
 struct CheckedResource {
     resource_type: ResourceType,
     name: String,
+    /// The operations that are allowed for at least some keys.
     operations: Operations,
 }
 
@@ -167,12 +168,24 @@ impl Permissions {
     }
 
     pub(crate) fn may(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.subject.without_key(resource.resource_type).has(operation) && self.allows(operation, resource)
+    }
+
+    /// Whether the caller may do an operation on a topic, provided that its scope allows the request's keys.
+    pub(crate) fn may_for_some_keys(&mut self, operation: Operation, topic: &str) -> bool {
+        match operation {
+            Operation::Read | Operation::Write => self.allows(operation, Resource::topic(topic)),
+            _ => self.may(operation, Resource::topic(topic)),
+        }
+    }
+
+    fn allows(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
         if let Some(CheckedResource { resource_type, name, operations }) = &self.last
             && (*resource_type, name.as_str()) == (resource.resource_type, resource.name)
         {
             return operations.has(operation);
         }
-        let operations = self.subject.operations(&self.acls, resource);
+        let operations = self.subject.operations_for_some_keys(&self.acls, resource);
         self.last =
             Some(CheckedResource { resource_type: resource.resource_type, name: resource.name.to_owned(), operations });
         operations.has(operation)

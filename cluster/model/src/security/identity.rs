@@ -179,8 +179,23 @@ impl Subject {
         is_internal && !self.operations(accounts, Resource::CLUSTER).has(Operation::Describe)
     }
 
-    /// The operations that the subject may perform on a resource.
+    /// The operations that the subject may perform on a resource as a whole.
     pub fn operations(&self, accounts: &Accounts, resource: Resource<'_>) -> Operations {
+        self.operations_for_some_keys(accounts, resource) & self.without_key(resource.resource_type)
+    }
+
+    /// The operations that `scope.keys` leaves to a request that names no record key.
+    pub fn without_key(&self, resource_type: ResourceType) -> Operations {
+        match resource_type {
+            _ if self.scope.as_ref().is_none_or(|scope| scope.keys.is_none()) => Operations::ALL,
+            ResourceType::Topic | ResourceType::Cluster => Operations::implied_by(Operation::Describe),
+            ResourceType::Group => Operations::NONE,
+            ResourceType::TransactionalId => Operations::ALL,
+        }
+    }
+
+    /// As [`Subject::operations`], but ignores `scope.keys`.
+    pub fn operations_for_some_keys(&self, accounts: &Accounts, resource: Resource<'_>) -> Operations {
         let in_scope = self.scope.as_ref().map_or(Operations::ALL, |scope| scope.operations(resource));
         if self.is_hidden(accounts, resource) {
             return Operations::NONE;
@@ -201,7 +216,9 @@ impl Subject {
     pub fn reads_all(&self, accounts: &Accounts, prefix: &str) -> bool {
         let pattern = NamePattern::Prefix(prefix.to_owned());
         let has_all = |scope: &Scope| {
-            scope.all_operations().has(Operation::Read) && scope.topics.iter().any(|own| own.covers(&pattern))
+            scope.keys.is_none()
+                && scope.all_operations().has(Operation::Read)
+                && scope.topics.iter().any(|own| own.covers(&pattern))
         };
         let counts = |acl: &Acl, permission| {
             acl.permission == permission && self.applies(acl) && acl.operations().has(Operation::Read)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::acl::{Operation, Operations, Resource, ResourceType};
+use super::error::AccessError;
 
 /// One name, or all names with a prefix. No character has a special meaning.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,9 +25,14 @@ impl NamePattern {
     }
 
     fn matches(&self, name: &str) -> bool {
+        self.matches_key(name.as_bytes())
+    }
+
+    /// Whether the pattern's UTF-8 bytes match a record key.
+    pub fn matches_key(&self, key: &[u8]) -> bool {
         match self {
-            Self::Name(own) => own == name,
-            Self::Prefix(prefix) => name.starts_with(prefix),
+            Self::Name(own) => own.as_bytes() == key,
+            Self::Prefix(prefix) => key.starts_with(prefix.as_bytes()),
         }
     }
 
@@ -109,12 +115,37 @@ pub struct Scope {
     /// The token can read only records for which this CEL expression is true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filter: Option<String>,
+    /// The only record keys that the token may read and write. Such a token may only describe a topic as a whole, and
+    /// its action `delete` allows only tombstones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<Vec<NamePattern>>,
 }
 
 impl Scope {
-    /// Whether the scope restricts which records the token may write (`writes`) or read (`filter`).
+    /// Whether the scope restricts which records the token may write or read, with `writes`, `filter` or `keys`.
     pub fn binds_records(&self) -> bool {
-        self.writes.is_some() || self.filter.is_some()
+        self.writes.is_some() || self.filter.is_some() || self.keys.is_some()
+    }
+
+    /// Whether `keys` leaves the token free to write tombstones.
+    pub fn allows_tombstones(&self) -> bool {
+        self.keys.is_none() || self.all_operations().has(Operation::Delete)
+    }
+
+    /// Checks a record's key against `keys`.
+    ///
+    /// # Errors
+    /// [`AccessError::Forbidden`] if the key is missing or not in `keys`, or for a tombstone without the action
+    /// `delete`. A scope without `keys` allows every record.
+    pub fn check_key(&self, key: Option<&[u8]>, is_tombstone: bool) -> Result<(), AccessError> {
+        let Some(patterns) = &self.keys else { return Ok(()) };
+        if !key.is_some_and(|key| patterns.iter().any(|pattern| pattern.matches_key(key))) {
+            return Err(AccessError::forbidden("this token can use only the keys in its scope.keys"));
+        }
+        if is_tombstone && !self.allows_tombstones() {
+            return Err(AccessError::forbidden("this token needs the action 'delete' to write a tombstone"));
+        }
+        Ok(())
     }
 
     pub(super) fn all_operations(&self) -> Operations {
@@ -137,14 +168,20 @@ impl Scope {
         let covers = |own: &[NamePattern], others: &[NamePattern]| {
             others.iter().all(|other| own.iter().any(|own| own.covers(other)))
         };
+        // With `keys`, the action `delete` allows only tombstones, which any writer without `keys` may write.
+        let mut actions = self.all_operations();
+        if self.keys.is_none() && other.keys.is_some() && actions.has(Operation::Write) {
+            actions = actions | Operations::implied_by(Operation::Delete);
+        }
         let fields = [
-            ("actions", self.all_operations().covers(other.all_operations())),
+            ("actions", actions.covers(other.all_operations())),
             ("topics", covers(&self.topics, &other.topics)),
             ("groups", covers(&self.groups, &other.groups)),
             ("transactional_ids", covers(&self.transactional_ids, &other.transactional_ids)),
             ("cluster", self.cluster || !other.cluster),
             ("writes", self.writes.as_ref().is_none_or(|own| other.writes.as_ref().is_some_and(|it| own.covers(it)))),
             ("filter", self.filter.is_none() || self.filter == other.filter),
+            ("keys", self.keys.as_ref().is_none_or(|own| other.keys.as_ref().is_some_and(|it| covers(own, it)))),
         ];
         fields.into_iter().find(|(_, is_covered)| !is_covered).map(|(field, _)| field)
     }
@@ -190,6 +227,37 @@ mod tests {
         let name = NamePattern::Name("orders".to_owned());
         let prefix = NamePattern::Prefix("orders".to_owned());
         assert!(prefix.covers(&name) && !name.covers(&prefix));
+    }
+
+    fn with_keys(actions: &[Operation], keys: &[Option<NamePattern>]) -> Scope {
+        Scope { actions: actions.to_vec(), keys: Some(keys.iter().flatten().cloned().collect()), ..Scope::default() }
+    }
+
+    /// A key must match a pattern, and a tombstone also needs the action `delete`.
+    #[test]
+    fn keys_are_checked() {
+        let scope = with_keys(&[Operation::Write], &[name("ann"), prefix("ann/")]);
+        for (key, is_allowed) in [(Some("ann"), true), (Some("ann/1"), true), (Some("anna"), false), (None, false)] {
+            assert_eq!(scope.check_key(key.map(str::as_bytes), false).is_ok(), is_allowed, "{key:?}");
+            assert!(scope.check_key(key.map(str::as_bytes), true).is_err(), "{key:?}");
+        }
+        assert!(with_keys(&[Operation::Delete], &[name("ann")]).check_key(Some("ann".as_bytes()), true).is_ok());
+        assert!(with_keys(&[Operation::All], &[]).check_key(Some("ann".as_bytes()), false).is_err());
+        assert!(Scope::default().check_key(None, true).is_ok());
+    }
+
+    /// A minted token cannot have more keys than its creator, nor delete keys that its creator cannot delete.
+    #[test]
+    fn a_minted_token_keeps_the_keys() {
+        let own = with_keys(&[Operation::Write], &[prefix("ann/")]);
+        let unbound = Scope { keys: None, ..own.clone() };
+        let deleting = with_keys(&[Operation::Write, Operation::Delete], &[name("ann/1")]);
+        assert_eq!(own.exceeded_by(&with_keys(&[Operation::Write], &[name("ann/1"), prefix("ann/2/")])), None);
+        assert_eq!(own.exceeded_by(&with_keys(&[Operation::Write], &[name("ann/1"), prefix("ann")])), Some("keys"));
+        assert_eq!(own.exceeded_by(&unbound), Some("keys"));
+        assert_eq!(own.exceeded_by(&deleting), Some("actions"));
+        assert_eq!(unbound.exceeded_by(&deleting), None);
+        assert_eq!(unbound.exceeded_by(&Scope { keys: None, ..deleting }), Some("actions"));
     }
 
     #[test]

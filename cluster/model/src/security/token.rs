@@ -200,7 +200,8 @@ impl Token {
     /// all nodes must reach the same decision. Changing this estimate therefore requires a new cluster version.
     pub(super) fn weight(&self) -> usize {
         let lists = self.scope.iter().flat_map(|scope| [&scope.topics, &scope.groups, &scope.transactional_ids]);
-        let patterns = lists.flatten().map(|pattern| pattern.text());
+        let patterns =
+            lists.chain(self.scope.iter().filter_map(|scope| scope.keys.as_ref())).flatten().map(|it| it.text());
         let texts =
             patterns.chain(self.groups.iter().map(Principal::name)).chain(self.name.as_deref()).chain(self.kind.path());
         let rules =

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use tidegate_model::error::Error;
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::image::Topic;
-use tidegate_model::security::{AccessError, Identity, Operation};
+use tidegate_model::security::{AccessError, Identity};
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::record::Header;
 use tidegate_types::{
@@ -120,8 +120,7 @@ impl Gateway {
         mut options: ProduceOptions,
         limits: &'g Limits,
     ) -> Result<Produce<'g>, Error> {
-        let current =
-            Some(self.topic_for(Operation::Write, topic.name.as_str())?).filter(|current| current.id == topic.id);
+        let current = Some(self.topic_for_records(topic.name.as_str())?).filter(|current| current.id == topic.id);
         let topic = current.ok_or_else(|| Error::TopicNotFound(topic.name.to_string()))?;
         self.check_not_internal(&topic.name)?;
         if options.expected_offset.is_some() && options.partition.is_none() {
@@ -188,12 +187,15 @@ impl<'g> Produce<'g> {
     /// record. After any of these errors, the caller need not read the rest of the request.
     pub fn push(&mut self, record: &NewRecord<'_>) -> Result<(), ProduceError> {
         let identity = self.identity.clone();
-        let Some(rule) = identity.as_ref().and_then(|identity| identity.scope.as_ref()?.writes.as_ref()) else {
+        let Some(scope) = identity.as_ref().and_then(|it| it.scope.as_ref()) else { return self.add(record) };
+        let Some(rule) = &scope.writes else {
+            scope.check_key(record.key, record.value.is_none()).map_err(Error::from)?;
             return self.add(record);
         };
 
         let key = rule.check(record.key, record.headers.iter().map(|header| header.name));
         let key = key.map_err(|detail| Error::from(AccessError::forbidden(detail)))?;
+        scope.check_key(key, record.value.is_none()).map_err(Error::from)?;
         let added = rule.headers.iter().map(|(name, value)| Header { name, value: Some(value.as_bytes()) });
         let headers = Vec::from_iter(record.headers.iter().copied().chain(added));
         self.add(&NewRecord { key, headers: &headers, ..*record })

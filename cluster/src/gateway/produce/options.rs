@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use tidegate_model::error::Error;
 use tidegate_model::metadata::image::Topic;
-use tidegate_model::security::Operation;
 use tidegate_types::{Offset, PartitionIndex};
 
 use super::request_identity::RequestIdentity;
@@ -97,7 +96,7 @@ impl Gateway {
     /// does not respond.
     pub async fn route(&self, topic: &Topic, mut options: ProduceOptions) -> Result<ProduceOptions, Error> {
         let Some(key) = options.routed_key() else { return Ok(options) };
-        let topic = self.topic_for(Operation::Write, topic.name.as_str())?;
+        let topic = self.topic_for_records(topic.name.as_str())?;
         let known = topic.partition_count();
         let earlier = Vec::from_iter(topic.growth.recent(self.clock().bounds().earliest, topic.config.key_window_ms));
 

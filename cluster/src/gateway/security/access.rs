@@ -222,7 +222,7 @@ impl Gateway {
     }
 
     /// Calls `then` with the caller's permissions. If the caller skips permission checks, returns `trusted` instead.
-    fn permissions_of<T>(
+    pub(super) fn permissions_of<T>(
         &self,
         trusted: T,
         then: impl FnOnce(&mut Permissions, Context<'_>) -> T,
@@ -274,20 +274,24 @@ impl Gateway {
         if self.permissions_of(true, |permissions, _| permissions.may(operation, resource))? {
             return Ok(());
         }
+        Err(self.lacks_on(operation, resource))
+    }
+
+    pub(super) fn lacks_on(&self, operation: Operation, resource: Resource<'_>) -> Error {
         // A name that is too long for any resource is not repeated in full.
         let name: String = resource.name.chars().take(255).collect();
         let what = Resource { name: &name, ..resource }.to_string();
-        Err(self.lacks(
-            operation,
-            resource.resource_type,
-            &what,
-            (resource.resource_type != ResourceType::Cluster).then_some(name),
-        ))
+        let name = (resource.resource_type != ResourceType::Cluster).then_some(name);
+        self.lacks(operation, resource.resource_type, &what, name)
     }
 
     fn lacks(&self, operation: Operation, resource_type: ResourceType, what: &str, name: Option<String>) -> Error {
-        let who = if self.identity().scope.is_some() { "this token of " } else { "" };
-        let detail = format!("{who}{} lacks the permission '{}' on {what}", self.caller(), operation.as_str());
+        let identity = self.identity();
+        let who = if identity.scope.is_some() { "this token of " } else { "" };
+        let has_keys = identity.scope.as_ref().is_some_and(|scope| scope.keys.is_some());
+        let hint =
+            if has_keys { "; with scope.keys, it can only read and write the keys that a request names" } else { "" };
+        let detail = format!("{who}{} lacks the permission '{}' on {what}{hint}", self.caller(), operation.as_str());
         let refusal = AccessError::Forbidden { detail, permission: Some((operation, resource_type)), name };
         self.caller.refusal.lock().insert(refusal).clone().into()
     }

@@ -4,6 +4,7 @@ mod access;
 pub(super) mod accounts;
 mod audit;
 mod audit_outbox;
+mod keys;
 mod record_rules;
 pub(super) mod revocation;
 pub(super) mod usage;

@@ -4,8 +4,9 @@
 //! |---|---|---|
 //! | `writes` | each produce of records | stored batches, records with sequence numbers |
 //! | `filter` | each reader that decodes records; a queue with the same filter | stored batches, other queues |
+//! | `keys` | each produce of records; reads of a key | everything that names no key |
 //!
-//! A token with either rule may not set up a queue, because the node writes dead letters and pushes records without
+//! A token with any of these rules may not set up a queue, because the node writes dead letters and pushes records without
 //! applying the token's rules.
 
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::gateway::Gateway;
 use crate::peer::message::json;
 
 impl Gateway {
-    /// The caller's identity, if its token restricts individual records with `scope.writes` or `scope.filter`.
+    /// The caller's identity, if its token restricts individual records with `writes`, `filter` or `keys`.
     pub(in crate::gateway) fn bound_identity(&self) -> Option<Arc<Identity>> {
         let identity = (!self.is_trusted()).then(|| self.identity())?;
         identity.scope.as_ref().is_some_and(Scope::binds_records).then_some(identity)
@@ -30,24 +31,25 @@ impl Gateway {
         self.bound_identity()?.scope.as_ref()?.filter.clone()
     }
 
-    /// Rejects a token with `scope.writes` or `scope.filter`, for an operation that cannot enforce these per-record
-    /// rules. `what` names the operation in the error.
+    /// Rejects a token with `scope.writes`, `scope.filter` or `scope.keys`, for an operation that cannot enforce these
+    /// per-record rules. `what` names the operation in the error.
     ///
     /// # Errors
     /// [`AccessError`].
     pub fn refuse_record_rules(&self, what: &str) -> Result<(), Error> {
-        let refusal = || AccessError::forbidden(format!("a token with scope.writes or scope.filter cannot {what}"));
+        let refusal =
+            || AccessError::forbidden(format!("a token with scope.keys, scope.writes or scope.filter cannot {what}"));
         self.bound_identity().map_or(Ok(()), |_| Err(refusal().into()))
     }
 
-    /// Checks that a renewed credential has the same `scope.writes` and `scope.filter`, because running subscriptions
-    /// and requests keep the rules that they started with.
+    /// Checks that a renewed credential has the same `writes`, `filter` and `keys`, because running subscriptions and
+    /// requests keep the rules that they started with.
     pub(super) fn check_same_record_rules(&self, other: &Self) -> Result<(), Error> {
         if self.record_rules() == other.record_rules() {
             return Ok(());
         }
         Err(AccessError::forbidden(
-            "to re-authenticate, the new credential must have the same scope.writes and scope.filter",
+            "to re-authenticate, the new credential must have the same scope.keys, scope.writes and scope.filter",
         )
         .into())
     }
@@ -80,6 +82,10 @@ impl Gateway {
     }
 
     fn record_rules(&self) -> Option<Vec<u8>> {
-        self.bound_identity()?.scope.as_ref().map(|scope| json(&(&scope.writes, &scope.filter)).to_vec())
+        let identity = self.bound_identity()?;
+        let scope = identity.scope.as_ref()?;
+        // A running produce also keeps its permission to write tombstones.
+        let keys = scope.keys.as_ref().map(|keys| (keys, scope.allows_tombstones()));
+        Some(json(&(&scope.writes, &scope.filter, keys)).to_vec())
     }
 }

@@ -32,6 +32,20 @@ pub(super) struct NameOrPrefix {
 }
 
 impl NameOrPrefix {
+    fn read_key(self, pointer: &str) -> Result<NamePattern, ApiError> {
+        let pattern = match (self.name, self.prefix) {
+            (Some(name), None) => NamePattern::Name(name),
+            (None, Some(prefix)) => NamePattern::Prefix(prefix),
+            _ => return Err(ApiError::invalid(pointer, "exactly-one-of", "give either name or prefix")),
+        };
+        let shortest = usize::from(matches!(pattern, NamePattern::Name(_)));
+        if !(shortest..=RULE_CHARACTERS_MAX).contains(&pattern.text().chars().count()) {
+            let detail = "a key in `scope.keys` must have 1 to 255 characters, and a prefix at most 255";
+            return Err(ApiError::invalid(pointer, "out-of-range", detail));
+        }
+        Ok(pattern)
+    }
+
     pub(super) fn read(self, pointer: &str, is_topic: bool) -> Result<NamePattern, ApiError> {
         let (field, pattern) = match (self.name, self.prefix) {
             (Some(name), None) => ("name", NamePattern::Name(name)),
@@ -86,6 +100,10 @@ pub(super) struct TokenScope {
     /// The token reads only records for which this CEL expression is true, such as `headers.to == "ann"`.
     #[schema(nullable = false, max_length = 2000)]
     filter: Option<String>,
+    /// The only record keys that the token may read and write; by default all. The token is then refused wherever a
+    /// request names no key, and it needs the action `delete` to write a tombstone.
+    #[schema(nullable = false, min_items = 1, max_items = 32)]
+    keys: Option<Vec<NameOrPrefix>>,
 }
 
 /// Constraints on every record that a token writes.
@@ -127,6 +145,11 @@ impl TokenWrites {
     }
 }
 
+fn read_keys(keys: Vec<NameOrPrefix>) -> Result<Vec<NamePattern>, ApiError> {
+    require_range("/scope/keys", keys.len(), 1, PATTERNS_MAX)?;
+    keys.into_iter().enumerate().map(|(index, key)| key.read_key(&format!("/scope/keys/{index}"))).collect()
+}
+
 impl TokenScope {
     fn read(self) -> Result<security::Scope, ApiError> {
         require_range("/scope/actions", self.actions.len(), 1, 9)?;
@@ -141,17 +164,27 @@ impl TokenScope {
         let groups = read("/scope/groups", self.groups, false)?;
         let transactional_ids = read("/scope/transactional_ids", self.transactional_ids, false)?;
 
+        let keys = self.keys.map(read_keys).transpose()?;
+        if keys.is_some() && !groups.is_empty() {
+            let detail = "a token scope with `keys` cannot have `groups`, because a group reads all keys";
+            return Err(ApiError::invalid("/scope/groups", "not-allowed", detail));
+        }
+
         let Self { actions, cluster, filter, .. } = self;
         let writes = self.writes.map(TokenWrites::read).transpose()?;
         let compiled = filter.as_deref().map(Expression::compile).transpose();
         compiled.map_err(|detail| ApiError::invalid("/scope/filter", "invalid-expression", detail))?;
 
-        let scope = security::Scope { actions, topics, groups, transactional_ids, cluster, writes, filter };
+        let scope = security::Scope { actions, topics, groups, transactional_ids, cluster, writes, filter, keys };
         // Any other operation would also affect records outside the token's constraints.
-        let is_for_records =
-            |action: &Operation| matches!(action, Operation::Read | Operation::Write | Operation::Describe);
+        let is_for_records = |action: &Operation| match action {
+            Operation::Read | Operation::Write | Operation::Describe => true,
+            Operation::Delete => scope.keys.is_some(),
+            _ => false,
+        };
         if scope.binds_records() && !scope.actions.iter().all(is_for_records) {
-            let detail = "a token scope with `writes` or `filter` can have only the actions read, write and describe";
+            let detail = "a token scope with `keys`, `writes` or `filter` can have only the actions read, write and \
+                          describe, and with `keys` also delete";
             return Err(ApiError::invalid("/scope/actions", "not-allowed", detail));
         }
         Ok(scope)

@@ -61,6 +61,10 @@ pub(super) struct ScopeDetail {
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     filter: Option<String>,
+    /// The only record keys that the token may read and write; by default all.
+    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keys: Option<Vec<PatternDetail>>,
 }
 
 /// Constraints on every record that a token writes.
@@ -107,6 +111,7 @@ impl From<&security::Scope> for ScopeDetail {
             cluster: scope.cluster,
             writes,
             filter,
+            keys: scope.keys.as_ref().map(|keys| keys.iter().map(Into::into).collect()),
         }
     }
 }
