@@ -107,7 +107,7 @@ impl std::ops::Add for FilterCounts {
 /// A validated and compiled filter.
 #[derive(Debug)]
 pub(crate) struct Filter {
-    /// The filter in the caller's token, which restricts the records that the caller may read. It is applied first.
+    /// The filter in the caller's token, which restricts the records that the caller may read.
     of_token: Option<Expression>,
     key: Option<String>,
     key_prefix: Option<String>,
@@ -185,6 +185,11 @@ fn text_finder(text: &str) -> Option<Regex> {
 }
 
 impl Filter {
+    /// The key that a record must have, if the request names one.
+    pub(crate) fn key(&self) -> Option<&str> {
+        self.key.as_deref()
+    }
+
     /// Whether the filter includes a CEL expression or a text search. Either can be slow even on a small input, so the
     /// filter must not run on an async runtime thread.
     pub(crate) fn is_expensive(&self) -> bool {
@@ -215,15 +220,10 @@ impl Filter {
         };
         let texts = || [record.value, record.key].into_iter().chain(record.headers.iter().map(|it| it.value)).flatten();
         let expiry = || Schedule::of(record.headers).ok()?.expires_at;
-        // If the token's filter is too expensive for a record, report that instead of skipping the record, because the
-        // token might allow it.
-        let by_token = self.of_token.as_ref().map(|filter| filter.evaluate(partition, record)).transpose()?;
-        let holds = by_token.is_none_or(|result| result == Some(true))
-            && self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()))
-            && self
-                .key_prefix
-                .as_ref()
-                .is_none_or(|prefix| record.key.is_some_and(|key| key.starts_with(prefix.as_bytes())))
+        // The key is tested first, because that is much cheaper than the token's filter. All other conditions come
+        // after the token's filter, so that their errors and their cost reveal nothing about hidden records.
+        let holds = self.matches_key(record.key)
+            && self.is_allowed(partition, record)?
             && self.headers.iter().all(has)
             && self.clock.as_ref().is_none_or(|clock| expiry().is_none_or(|expiry| clock.bounds().earliest < expiry))
             && self.text.as_ref().is_none_or(|wanted| texts().any(|text| wanted.is_match(text)));
@@ -234,5 +234,23 @@ impl Filter {
         tally.scanned += 1;
         tally.errors += u64::from(result.is_none());
         Ok(result == Some(true))
+    }
+
+    fn matches_key(&self, key: Option<&[u8]>) -> bool {
+        self.key.as_ref().is_none_or(|wanted| key == Some(wanted.as_bytes()))
+            && self.key_prefix.as_ref().is_none_or(|prefix| key.is_some_and(|key| key.starts_with(prefix.as_bytes())))
+    }
+
+    /// Whether the token's filter lets the caller read a record.
+    ///
+    /// If that filter is too expensive for the record, the caller normally gets an error, because the token might allow
+    /// the record. With a condition on the key, the record is hidden instead: only records with a matching key get
+    /// here, so the error would let the caller find out the key of a record that it may not read.
+    fn is_allowed(&self, partition: PartitionIndex, record: &Record<'_>) -> Result<bool, TooExpensive> {
+        let Some(filter) = &self.of_token else { return Ok(true) };
+        match filter.evaluate(partition, record) {
+            Err(_) if self.key.is_some() || self.key_prefix.is_some() => Ok(false),
+            result => Ok(result? == Some(true)),
+        }
     }
 }

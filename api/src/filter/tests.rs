@@ -68,6 +68,32 @@ fn conditions_are_combined() {
     }
 }
 
+/// A record that the token's filter hides, or cannot check, gives the same result whether or not the request has
+/// guessed its key.
+#[test]
+fn key_conditions_reveal_no_hidden_key() {
+    let clock: Arc<dyn Clock> = Arc::new(tidegate_types::time::SystemClock::new());
+    let memory = Limit::new(LimitKind::Filters, usize::MAX);
+    let with_token = |fields: FilterFields| {
+        fields.compile_with(Some("value.all(a, value.all(b, a == b))"), &memory, &clock, '?').unwrap().unwrap()
+    };
+    let expensive = format!("{:?}", [1; 3_000]);
+    assert!(result(&with_token(FilterFields::default()), &expensive).is_err());
+
+    for (guess, is_right) in [("user-1", true), ("user-2", false)] {
+        for fields in [
+            FilterFields { key: Some(guess.to_owned()), ..FilterFields::default() },
+            FilterFields { key_prefix: Some(guess.to_owned()), ..FilterFields::default() },
+        ] {
+            let filter = with_token(fields);
+            assert_eq!(result(&filter, "[1]"), Ok(Some(is_right)));
+            for hidden in ["[1, 2]", "7", expensive.as_str()] {
+                assert_eq!(result(&filter, hidden), Ok(Some(false)), "{guess}");
+            }
+        }
+    }
+}
+
 /// Mistakes are refused before a record is read.
 #[test]
 fn mistakes_are_refused() {

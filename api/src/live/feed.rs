@@ -93,6 +93,7 @@ impl Feed {
         from: LiveStart,
     ) -> Result<Self, ApiError> {
         let start = from.resolve(&options.gateway, options.gateway.topic(topic)?, chosen).await?;
+        let start = start.count_matches(&options.gateway, options.filter.as_ref()).await?;
         let id = start.topic.id;
         let name = start.topic.name.clone();
         let is_whole = start.is_whole;
@@ -163,6 +164,7 @@ impl Feed {
         let start = to
             .resolve(&options.gateway, topic.ok_or_else(|| ApiError::topic_not_found(name.as_str()))?, chosen)
             .await?;
+        let start = start.count_matches(&options.gateway, options.filter.as_ref()).await?;
         let mut moved = start.logs.into_iter().peekable();
         let logs = self.reader.positions().enumerate().map(|(part, at)| {
             moved.next_if(|start| start.log.id().partition == at.partition).unwrap_or_else(|| self.reader.restart(part))

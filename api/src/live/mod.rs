@@ -10,7 +10,7 @@
 //! | file | subject |
 //! |---|---|
 //! | [`chunk`], [`cache`] | encoded records, shared by readers |
-//! | [`start`] | where a subscription begins |
+//! | [`partitions`], [`start`] | which partitions a subscription reads, and where it begins |
 //! | [`reader`], [`snapshot`] | reading partitions round-robin; the latest record of each key |
 //! | [`part`] | the position in one partition |
 //! | [`member`], [`uncommitted`] | group membership over WebSocket; records whose transactions have not committed |
@@ -25,6 +25,7 @@ pub(crate) mod frames;
 mod job;
 pub(crate) mod member;
 mod part;
+pub(crate) mod partitions;
 pub(crate) mod reader;
 pub mod schemas;
 mod snapshot;

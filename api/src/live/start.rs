@@ -14,6 +14,8 @@ use utoipa::ToSchema;
 
 use super::snapshot::Snapshot;
 use crate::error::ApiError;
+use crate::filter::Filter;
+use crate::search::tail::TailScan;
 
 /// A named start position that applies to all partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, ToSchema)]
@@ -43,7 +45,7 @@ pub(crate) struct LiveStart {
     /// Start at the first record at or after this timestamp, in ms since 1970-01-01 UTC.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(crate) timestamp: Option<i64>,
-    /// Start this many records before the end of each partition.
+    /// Start this many records before the end of each partition. With a filter, only matching records count.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(crate) tail: Option<u64>,
 }
@@ -137,6 +139,28 @@ pub(super) struct TopicStart {
     pub(super) logs: Vec<LogStart>,
     pub(super) snapshot: Option<Snapshot>,
     pub(super) restore_gaps: RestoreGaps,
+    /// The request's `tail`.
+    tail: Option<u64>,
+}
+
+impl TopicStart {
+    /// Moves a start that was resolved from `tail` back, so that it counts only the records that match `filter`.
+    ///
+    /// # Errors
+    /// As [`TailScan::start_of`].
+    pub(super) async fn count_matches(
+        mut self,
+        gateway: &Gateway,
+        filter: Option<&Arc<Filter>>,
+    ) -> Result<Self, ApiError> {
+        let Some((filter, count)) = filter.zip(self.tail) else { return Ok(self) };
+        let mut scan = TailScan::new(gateway, filter, count, self.logs.len());
+        for start in &mut self.logs {
+            let next = Box::pin(scan.start_of(&start.log)).await?;
+            *start = LogStart::at(start.log.clone(), next);
+        }
+        Ok(self)
+    }
 }
 
 /// The offset ranges that are missing because the topic was restored from a backup. If the client's position predates
@@ -243,6 +267,6 @@ impl LiveStart {
         if logs.is_empty() {
             return Err(ApiError::invalid("", "out-of-range", "a subscription needs at least one partition"));
         }
-        Ok(TopicStart { topic, is_whole, logs, snapshot, restore_gaps })
+        Ok(TopicStart { topic, is_whole, logs, snapshot, restore_gaps, tail: self.tail })
     }
 }

@@ -7,11 +7,15 @@
 //! |---|---|
 //! | [`merge`] | which partition is scanned next, and which record is next; no I/O |
 //! | [`scan`] | finding matching records in stored batches |
+//! | [`backwards`] | reading a log from its end |
+//! | [`tail`] | where the last matching records of a partition begin |
 //! | [`layout`] | records as JSON, lines of JSON, or CSV |
 
+mod backwards;
 pub(crate) mod layout;
 mod merge;
 mod scan;
+pub(crate) mod tail;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,8 +23,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tidegate_cluster::{Error, Gateway, Isolation, LogHandle, Permit, StartPosition, Topic, Work};
-use tidegate_types::{Offset, PartitionIndex, StoredBatches};
+use tidegate_types::{Offset, PartitionIndex};
 
+use self::backwards::read_backwards;
 use self::layout::{Layout, PageEncoder, PageRecord};
 pub(crate) use self::merge::Order;
 use self::merge::{Merge, Step};
@@ -189,35 +194,20 @@ impl Search {
     /// batches cover.
     async fn read(&mut self, part: usize, offsets: Range<Offset>) -> Result<(Bytes, Range<Offset>), ApiError> {
         let log = &self.logs[part];
-        let span = &mut self.spans[part];
-        let is_forwards = self.scanner.conditions.order == Order::Oldest;
-        // A log can only be read forwards. A backward search guesses a start from which one read gets to the end of
-        // `offsets`.
-        let mut start = if is_forwards { offsets.start } else { offsets.end.saturating_sub(*span).max(offsets.start) };
+        let memory = self.gateway.response_memory();
+        if self.scanner.conditions.order == Order::Newest {
+            return Ok(read_backwards(log, offsets, &mut self.spans[part], self.read_bytes, memory).await?);
+        }
         loop {
             let log_start = log.readable()?.start;
-            self.is_overtaken |= start < log_start;
-            start = start.max(log_start);
+            self.is_overtaken |= offsets.start < log_start;
+            let start = offsets.start.max(log_start);
             if start >= offsets.end {
                 return Ok((Bytes::new(), offsets));
             }
-            let Some((batches, next)) = log.read(start, self.read_bytes, self.gateway.response_memory()).await? else {
-                continue;
-            };
-            if is_forwards {
+            if let Some((batches, next)) = log.read(start, self.read_bytes, memory).await? {
                 return Ok((batches, offsets.start..next.min(offsets.end)));
             }
-            if next >= offsets.end {
-                let is_full = batches.len() > self.read_bytes / 2;
-                *span = if is_full { next.since(start) * 7 / 8 + 1 } else { span.saturating_mul(4) };
-                let base = StoredBatches::new(batches.clone())
-                    .flatten()
-                    .next()
-                    .and_then(|it| Offset::from_i64(it.header.base_offset));
-                return Ok((batches, start.min(base.unwrap_or(start)).max(offsets.start)..offsets.end));
-            }
-            *span = (next.since(start).min(offsets.end.since(start) / 2)).max(1);
-            start = offsets.end.saturating_sub(*span).max(next);
         }
     }
 

@@ -230,6 +230,11 @@ with_filter_fields! {
         /// Only these partitions. The default is all, including partitions added later.
         #[schema(nullable = false)]
         pub(super) partitions: Option<Vec<u32>>,
+        /// Whether to read only the partition that `key` hashes to. This misses records whose producer chose another
+        /// partition, and records written while the topic had a different number of partitions. Needs `key`, and cannot
+        /// be combined with `partitions`.
+        #[schema(nullable = false, default = false)]
+        pub(super) key_partition: Option<bool>,
         #[schema(value_type = LiveStart, required = false)]
         pub(super) from: Option<LiveStart>,
         #[schema(value_type = LiveCredit, required = false)]

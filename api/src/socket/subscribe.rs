@@ -12,6 +12,7 @@ use crate::live::cache::LiveCache;
 use crate::live::chunk::Format;
 use crate::live::feed::{Feed, Framing, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MIN};
 use crate::live::member::Member;
+use crate::live::partitions::choose_partitions;
 use crate::live::reader::ReadOptions;
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::request::{GroupMemberPath, require_range};
@@ -66,6 +67,7 @@ impl SocketSettings {
         let options = self.options(frame.take_filter(), frame.encoding)?;
         let framing = self.framing(frame.sub, frame.max_records)?;
         let chosen = frame.partitions.map(|all| all.into_iter().collect());
+        let chosen = choose_partitions(&options, &frame.topic, chosen, frame.key_partition, '/')?;
         Feed::of_topic(options, framing, &frame.topic, chosen, frame.from.unwrap_or_default()).await
     }
 

@@ -97,6 +97,16 @@ fn each_way_of_reading_has_only_own_records() {
     assert_only_own("ticket", &Request::get(&target).send(ann.address).unwrap().text());
 }
 
+/// `tail` counts only the records that the token's filter allows.
+#[test]
+fn tail_skips_hidden_records() {
+    let (node, ann) = chat();
+    say(&page_of(&node, "ben"), "ben");
+    for target in ["/partitions/0/records?tail=1", "/stream?tail=1&follow=false"] {
+        assert_only_own(target, &ann.call("GET", &format!("{TOPIC}{target}"), &NULL).unwrap().text());
+    }
+}
+
 /// All records match. The second one is too expensive for the token's filter.
 #[test]
 fn a_reader_learns_of_a_record_that_its_filter_cannot_check() {

@@ -30,6 +30,7 @@ use crate::live::cache::{LiveCache, admit_message};
 use crate::live::chunk::{Credit, Format};
 use crate::live::feed::{Effect, Feed, Framing, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MIN};
 use crate::live::frames;
+use crate::live::partitions::choose_partitions;
 use crate::live::reader::{ReadOptions, Round};
 use crate::live::schemas::{OkFrame, PingFrame, ReconnectFrame};
 use crate::live::start::{LiveStart, NamedStart};
@@ -84,13 +85,18 @@ with_filter_fields! {
         /// Start at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
         #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         timestamp: Option<i64>,
-        /// Start this many records before the end of each partition.
+        /// Start this many records before the end of each partition. With a filter, only matching records count.
         #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         tail: Option<u64>,
         /// Only these partitions, such as `0,4-7`. The default is all, including partitions added later. Server-sent
         /// events support at most 256 partitions.
         #[param(nullable = false)]
         partitions: Option<String>,
+        /// Whether to read only the partition that `key` hashes to. This misses records whose producer chose another
+        /// partition, and records written while the topic had a different number of partitions. Needs `key`, and cannot
+        /// be combined with `partitions`.
+        #[param(nullable = false, default = false)]
+        key_partition: Option<bool>,
         /// `sse` or `ndjson`. The default is `ndjson` with `Accept: application/x-ndjson`, otherwise `sse`.
         #[param(nullable = false, inline)]
         format: Option<Syntax>,
@@ -200,6 +206,7 @@ impl FollowQuery {
             }),
             accepted: Vec::new(),
         };
+        let chosen = choose_partitions(&options, path.topic.as_str(), chosen, self.key_partition, '?')?;
         Feed::of_topic(
             options,
             Framing { sub: None, max_bytes, max_records: u64::MAX, is_event },

@@ -32,6 +32,7 @@ use crate::records::schemas::{FetchResponse, RawBytes};
 use crate::records::write_value;
 use crate::request::{NoParameters, PartitionPath, Query, RecordPath, etag_matches, partition_of};
 use crate::response::{counted_body, stored_batches};
+use crate::search::tail::TailScan;
 use crate::state::ApiState;
 
 const NEXT_OFFSET: HeaderName = HeaderName::from_static("next-offset");
@@ -101,6 +102,11 @@ pub(crate) async fn fetch_records(
     if let Some(start) = &start {
         start.check(fetch.reset, start.next)?;
         fetch.position = StartPosition::Offset(start.next.get());
+    }
+    if let (StartPosition::Tail(count), Some(filter)) = (fetch.position, &page_limits.filter) {
+        let log = Box::pin(gateway.open_log(&topic, path.partition)).await?.with_isolation(fetch.isolation);
+        let first = Box::pin(TailScan::new(gateway, filter, count, 1).start_of(&log)).await?;
+        fetch.position = StartPosition::Offset(first.get());
     }
     // Without a filter or compaction, each offset is one record, so avoid verifying batches that cannot fit.
     if page_limits.filter.is_none() && !topic.config.cleanup_policy.compact {

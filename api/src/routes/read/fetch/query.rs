@@ -58,7 +58,7 @@ with_filter_fields! {
         /// Start at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
         #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         timestamp: Option<i64>,
-        /// Start this many records before the end.
+        /// Start this many records before the end. With a filter, only matching records count.
         #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
         tail: Option<u64>,
         /// Start at the `earliest` record, or at the end (`latest`), to get only new records.
