@@ -427,7 +427,24 @@ impl Client {
     /// # Errors
     /// Same as [`Client::fetch`].
     pub async fn tail_offsets(&self, topic: &str, partition: u32, records: u64) -> Result<Range<u64>, Error> {
-        read_tail(&self.send(&tail_call(topic, partition, records)).await?)
+        self.tail_offsets_matching(topic, partition, records, None, None).await
+    }
+
+    /// Like [`Client::tail_offsets`], but counts only the records that have `key` and for which the CEL expression
+    /// `filter` is true. The node limits how far it scans back, so the range can hold fewer matches than exist.
+    ///
+    /// # Errors
+    /// Same as [`Client::fetch_matching`].
+    pub async fn tail_offsets_matching(
+        &self,
+        topic: &str,
+        partition: u32,
+        records: u64,
+        key: Option<&str>,
+        filter: Option<&str>,
+    ) -> Result<Range<u64>, Error> {
+        let call = tail_call(topic, partition, records).query_if("key", key).query_if("filter", filter);
+        read_tail(&self.send(&call).await?)
     }
 
     /// Returns stored batches of one partition. [`Fetch::max_records`] has no effect.

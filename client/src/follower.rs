@@ -35,6 +35,22 @@ pub enum FollowEvent {
     },
 }
 
+/// Which records [`Client::follow_with`] streams. By default, it streams the whole topic from its earliest record.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FollowOptions {
+    /// Where reading starts in each partition. [`StartPosition::Tail`] counts only the records that match.
+    pub from: StartPosition,
+    /// Only these partitions. `None` means all, including partitions that are added later.
+    pub partitions: Option<Vec<u32>>,
+    /// Only records with this key.
+    pub key: Option<String>,
+    /// Whether to read only the partition that `key` hashes to. This misses records whose producer chose another
+    /// partition, and records written while the topic had a different number of partitions.
+    pub key_partition: bool,
+    /// Only records for which this CEL expression is true.
+    pub filter: Option<String>,
+}
+
 /// A live stream of a topic's records, like `tail -f`; it is unrelated to follower replicas. Returned by
 /// [`Client::follow`].
 #[derive(Debug)]
@@ -43,7 +59,8 @@ pub struct Follower {
     topic: String,
     /// The position at which to subscribe on the next connection.
     from: Value,
-    filter: Option<String>,
+    /// Selects the records on every connection, because a cursor holds only a position.
+    options: FollowOptions,
     socket: Option<Socket>,
 }
 
@@ -76,9 +93,36 @@ impl Client {
         let offsets: Vec<_> =
             offsets.into_iter().map(|(partition, offset)| json!({"partition": partition, "offset": offset})).collect();
         let from = json!({"offsets": offsets});
-        let filter = filter.map(str::to_owned);
-        let mut follower = Follower { client: self.clone(), topic: topic.to_owned(), from, filter, socket: None };
+        let options = FollowOptions { filter: filter.map(str::to_owned), ..FollowOptions::default() };
+        let mut follower = Follower { client: self.clone(), topic: topic.to_owned(), from, options, socket: None };
         follower.socket = Some(follower.connect().await?);
+        Ok(follower)
+    }
+
+    /// Streams the records of a topic that `options` selects. Returns once the start position is fixed, so no record
+    /// written after that is missed.
+    ///
+    /// # Errors
+    /// Same as [`Client::follow`] and [`Follower::next`]. Fails with `validation-failed` for an invalid expression, and
+    /// for `key_partition` without `key` or together with `partitions`.
+    pub async fn follow_with(&self, topic: &str, options: FollowOptions) -> Result<Follower, Error> {
+        let from = match options.from {
+            StartPosition::Earliest => json!({"at": "earliest"}),
+            StartPosition::Latest => json!({"at": "latest"}),
+            StartPosition::Offset(offset) => json!({"offset": offset}),
+            StartPosition::Timestamp(millis) => json!({"timestamp": millis}),
+            StartPosition::Tail(records) => json!({"tail": records}),
+        };
+        let mut follower = Follower { client: self.clone(), topic: topic.to_owned(), from, options, socket: None };
+        let mut socket = follower.connect().await?;
+        // The first frame with a cursor is the `ok` that confirms the subscription.
+        let cursor = loop {
+            if let Some(cursor) = socket.receive().await?.cursor {
+                break cursor;
+            }
+        };
+        follower.from = json!({"cursor": cursor});
+        follower.socket = Some(socket);
         Ok(follower)
     }
 }
@@ -130,7 +174,16 @@ impl Follower {
     async fn connect(&mut self) -> Result<Socket, Error> {
         let mut socket = Socket::open(self.client.router().transport()).await?;
         let mut sub = json!({"sub": 1, "topic": self.topic, "from": self.from, "credit": {"records": RECORDS, "bytes": MESSAGE_BYTES}});
-        if let Some(filter) = &self.filter {
+        if let Some(partitions) = &self.options.partitions {
+            sub["partitions"] = json!(partitions);
+        }
+        if let Some(key) = &self.options.key {
+            sub["key"] = key.as_str().into();
+        }
+        if self.options.key_partition {
+            sub["key_partition"] = true.into();
+        }
+        if let Some(filter) = &self.options.filter {
             sub["filter"] = filter.as_str().into();
         }
         socket.send(&json!({"op": "hello", "max_message_bytes": MESSAGE_BYTES, "subs": [sub]})).await?;

@@ -115,7 +115,7 @@ pub use fetch::{
     Fetch, FetchedBatches, FetchedRecords, MatchingRecords, OffsetQuery, OffsetReset, Offsets, StartPosition,
     StoredValue,
 };
-pub use follower::{FollowEvent, Follower};
+pub use follower::{FollowEvent, FollowOptions, Follower};
 pub use group_consumer::{
     GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord, GroupRecords,
     RebalanceListener, Worker,

@@ -77,7 +77,7 @@ class AsyncTidegate:
             await self._end(member)
 
     async def follow(self, topic: str, **options: Unpack[FollowOptions]) -> AsyncGenerator[Record, None]:
-        """Streams all partitions of a topic without a consumer group, and keeps waiting for new records."""
+        """Streams a topic's records without a consumer group, and keeps waiting for new records."""
         follower = self._follow(topic, options)
         try:
             while page := await follower.next_page():

@@ -3,7 +3,7 @@
 import asyncio
 import json
 import time
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Sequence
 from typing import Any, Literal, NamedTuple, TypedDict
 
 import httpx
@@ -21,8 +21,18 @@ SILENCE_SECONDS = 45.0
 class FollowOptions(TypedDict, total=False):
     # Where to start reading. `state` starts with the latest record of each key. The default is `latest`.
     start: Literal["earliest", "latest", "state"]
-    # Resume after the record that had this `cursor`. Overrides `start`.
+    # Start at this offset in each partition, instead of at `start`.
+    offset: int
+    # Start at the first record with at least this timestamp, in ms since 1970-01-01 UTC, instead of at `start`.
+    timestamp: int
+    # Resume after the record that had this `cursor`. Overrides `start`, `offset` and `timestamp`.
     cursor: str
+    # Read only these partitions. The default is all, including partitions that are added later.
+    partitions: Sequence[int]
+    # Only records with this key are returned.
+    key: str
+    # Read only the partition that `key` hashes to. Records of the key in other partitions are missed.
+    key_partition: bool
     # A CEL expression. Only records for which it is true are returned.
     filter: str
     # End the loop once it has caught up and then received no record for this many seconds.
@@ -88,9 +98,22 @@ class Follower:
         timeout = self._options.get("idle_timeout", float("inf"))
         return float("inf") if self._idle_since is None else self._idle_since + timeout - time.monotonic()
 
+    def _query(self) -> dict[str, Any]:
+        options = self._options
+        start = {"at": options.get("start"), "offset": options.get("offset"), "timestamp": options.get("timestamp")}
+        partitions = options.get("partitions")
+        # A cursor holds only a position, so every request repeats the conditions.
+        return {
+            **({"cursor": self._cursor} if self._cursor else start),
+            "format": "ndjson",
+            "partitions": None if partitions is None else ",".join(map(str, partitions)),
+            "key": options.get("key"),
+            "key_partition": options.get("key_partition"),
+            "filter": options.get("filter"),
+        }
+
     async def _open(self) -> AsyncGenerator[Any, None]:
-        start = {"cursor": self._cursor} if self._cursor else {"at": self._options.get("start", "latest")}
-        call = Call(STREAM, {"topic": self._topic}, {**start, "format": "ndjson", "filter": self._options.get("filter")})
+        call = Call(STREAM, {"topic": self._topic}, self._query())
         response = await (persist(lambda: self._transport.stream(call)) if self._has_begun else self._transport.stream(call))
         if not response.headers.get("content-type", "").endswith("ndjson"):
             await response.aclose()

@@ -111,7 +111,7 @@ class Tidegate:
             end_reader(background, member)
 
     def follow(self, topic: str, **options: Unpack[FollowOptions]) -> Generator[Record, None, None]:
-        """Streams all partitions of a topic without a consumer group, and keeps waiting for new records."""
+        """Streams a topic's records without a consumer group, and keeps waiting for new records."""
         background = self._background()
         follower = background.client._follow(topic, options)
         try:

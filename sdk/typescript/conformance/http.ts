@@ -41,6 +41,24 @@ export const overHttp: Cases = {
     equal(values(await all(tg.follow(topic, { ...options, cursor: first!.cursor }))), [3]);
   },
 
+  async 'http: a follower selects its records'(fixture) {
+    const { tg, topic } = await filled(fixture, 0);
+    const home = (await tg.produce(topic, 0, { key: 'a', timestamp: 1_000 })).partition;
+    await tg.produce(topic, 1, { key: 'a', timestamp: 2_000, partition: home === 0 ? 1 : 0 });
+    await tg.produce(topic, 2, { key: 'b', timestamp: 3_000, partition: home });
+    const follow = (options: Parameters<Tidegate['follow']>[1]) => all(tg.follow(topic, { ...options, idleTimeoutMs: 0 }));
+    equal(values(await follow({ offset: 0, key: 'a' })).sort(), [0, 1]);
+    equal(values(await follow({ timestamp: 2_000 })).sort(), [1, 2]);
+    equal(values(await follow({ offset: 1, partitions: [home] })), [2]);
+
+    const ofKey = { offset: 0, key: 'a', keyPartition: true };
+    const first = await follow(ofKey);
+    equal(values(first), [0]);
+    await tg.produce(topic, 3, { key: 'b', partition: home });
+    await tg.produce(topic, 4, { key: 'a' });
+    equal(values(await follow({ ...ofKey, cursor: first[0]!.cursor })), [4]);
+  },
+
   async 'http: a bad record fails alone, and its error is thrown once'(fixture) {
     const { tg, topic } = await filled(fixture, 0);
     for (const number of range(0, 5)) tg.produce(topic, number, { partition: number === 2 ? 7 : 0 });

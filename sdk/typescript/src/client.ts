@@ -72,7 +72,7 @@ export class Tidegate {
     return this.read(new GroupMember(this.settings, this.api, this.producer, [topics].flat(), options), options.signal);
   }
 
-  /** Streams all partitions of a topic without a consumer group, and keeps waiting for new records. */
+  /** Streams a topic's records without a consumer group, and keeps waiting for new records. */
   async *follow<Value = any>(topic: string, options: FollowOptions = {}): AsyncGenerator<TopicRecord<Value>, void> {
     for await (const records of this.read(new Follower(this.settings, topic, options), options.signal)) {
       for (const record of records) {

@@ -13,8 +13,18 @@ const STREAM: Operation = ['GET', '/v1/topics/{topic}/stream', 'always'];
 export type FollowOptions = {
   /** Where to start reading. `state` starts with the latest record of each key. The default is `latest`. */
   start?: 'earliest' | 'latest' | 'state';
-  /** Resume after the record that had this `cursor`. Overrides `start`. */
+  /** Start at this offset in each partition, instead of at `start`. */
+  offset?: number;
+  /** Start at the first record with at least this timestamp, in ms since 1970-01-01 UTC, instead of at `start`. */
+  timestamp?: number;
+  /** Resume after the record that had this `cursor`. Overrides `start`, `offset` and `timestamp`. */
   cursor?: string;
+  /** Read only these partitions. The default is all, including partitions that are added later. */
+  partitions?: number[];
+  /** Only records with this key are returned. */
+  key?: string;
+  /** Read only the partition that `key` hashes to. Records of the key in other partitions are missed. */
+  keyPartition?: boolean;
   /** A CEL expression. Only records for which it is true are returned. */
   filter?: string;
   /** End the loop once it has caught up and then received no record for this long. */
@@ -37,7 +47,10 @@ export class Follower {
   private rest = '';
 
   constructor(private readonly settings: Settings, private readonly topic: string, private readonly options: FollowOptions) {
-    checkOptions(options, ['start', 'cursor', 'filter', 'idleTimeoutMs', 'signal', 'onGap']);
+    checkOptions(options, [
+      'start', 'offset', 'timestamp', 'cursor', 'partitions', 'key', 'keyPartition', 'filter', 'idleTimeoutMs',
+      'signal', 'onGap',
+    ]);
     this.cursor = options.cursor;
   }
 
@@ -87,9 +100,11 @@ export class Follower {
 
   private async open(): Promise<ReadableStreamDefaultReader<string>> {
     const { settings, topic, cursor } = this;
-    const { filter, start = 'latest' } = this.options;
+    const { start, offset, timestamp, partitions, key, keyPartition, filter } = this.options;
     const { signal } = this.stop;
-    const query = { format: 'ndjson', filter, ...(cursor ? { cursor } : { at: start }) };
+    // A cursor holds only a position, so every request repeats the conditions.
+    const conditions = { partitions: partitions?.join(','), key, key_partition: keyPartition, filter };
+    const query = { format: 'ndjson', ...conditions, ...(cursor ? { cursor } : { at: start, offset, timestamp }) };
     const request = () => send(settings, STREAM, { path: { topic }, query, signal });
 
     const { body, headers } = (await (this.hasBegun ? retry(settings, signal, request) : request())) as Response;

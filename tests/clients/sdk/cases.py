@@ -229,6 +229,26 @@ class Cases(unittest.TestCase):
         offsets = [record.offset for record in self.tg.follow(self.name, cursor=cursor, idle_timeout=0, on_gap=note)]
         self.assertEqual((offsets, [(gap.from_offset, gap.to_offset) for gap in gaps]), ([4, 5], [(3, 4)]))
 
+    def test_a_follower_selects_its_records(self):
+        topic = f"{self.name}-2"
+        self.tg.api.ensure_topic(topic, {"partitions": 2})
+        home = self.tg.produce(topic, 0, key="a", timestamp=1_000).result()["partition"]
+        self.tg.produce(topic, 1, key="a", timestamp=2_000, partition=1 - home)
+        self.tg.produce(topic, 2, key="b", timestamp=3_000, partition=home)
+        self.tg.flush()
+        follow = lambda **options: list(self.tg.follow(topic, idle_timeout=0, **options))
+        values = lambda **options: sorted(record.value for record in follow(**options))
+        self.assertEqual(values(offset=0, key="a"), [0, 1])
+        self.assertEqual(values(timestamp=2_000), [1, 2])
+        self.assertEqual(values(offset=1, partitions=[home]), [2])
+
+        of_key = {"offset": 0, "key": "a", "key_partition": True}
+        [first] = follow(**of_key)
+        self.tg.produce(topic, 3, key="b", partition=home)
+        self.tg.produce(topic, 4, key="a")
+        self.tg.flush()
+        self.assertEqual(values(**of_key, cursor=first.cursor), [4])
+
     def test_a_worker_extends_and_settles(self):
         self.fill(4)
         self.tg.api.ensure_queue(self.name, {"topics": [self.name], "lease_ms": 1_500, "backoff": {"first_ms": 0}})

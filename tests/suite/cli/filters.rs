@@ -24,6 +24,8 @@ async fn commands_take_a_filter() {
         ("consume t --from 1 --until 2", "2 3"),
         ("consume t -n 1 --key k1", "1"),
         ("consume t -p 1", "1 3"),
+        ("consume t --from -1", "4 3"),
+        ("consume t --from -2 --key k1", "1 3"),
         ("find t --key k1 --all-partitions --latest", "3"),
         ("tail t -n 3", "2 3 4"),
     ] {

@@ -190,6 +190,8 @@ fn wrong_streams_are_refused() {
         ("partitions=0&max_event_bytes=9", "validation-failed"),
         ("partitions=0&filter=1%2B", "validation-failed"),
         ("partitions=0&header=plain", "validation-failed"),
+        ("format=ndjson&key_partition=true", "validation-failed"),
+        ("partitions=0&key=a&key_partition=true", "validation-failed"),
         ("partitions=257", "partition-not-found"),
         ("partitions=a", "malformed-parameter"),
         ("key=a&key=b", "malformed-parameter"),

@@ -122,3 +122,111 @@ fn expensive_records_are_named() {
         );
     }
 }
+
+/// The values of the records in these frames or pages, which are numbers, in ascending order.
+fn numbers(frames: &[Value]) -> Vec<u64> {
+    let mut all = Vec::from_iter(frames.iter().flat_map(records).map(|record| record["value"].as_u64().unwrap()));
+    all.sort_unstable();
+    all
+}
+
+fn streamed(site: &Site, query: &str) -> Vec<u64> {
+    let mut stream = site.stream(query);
+    numbers(&until_caught_up(|| stream.frame()))
+}
+
+/// Each of the topic's three partitions gets a record with the key `a`, whose value is the partition. Returns the
+/// partition that the key hashes to.
+fn scatter_key(site: &Site) -> u32 {
+    site.produce((0..3).map(|partition| json!({"partition": partition, "key": "a", "value": partition})));
+    tidegate_types::partitioner::partition_for_key(b"a", 3).get()
+}
+
+/// With `key_partition`, a stream reads only the partition that its key hashes to, also after it resumes.
+#[test]
+fn key_partition_reads_one_partition() {
+    let site = Site::new(3);
+    let home = u64::from(scatter_key(&site));
+    assert_eq!(streamed(&site, "at=earliest&key=a&key_partition=false"), [0, 1, 2]);
+    assert_eq!(streamed(&site, "at=earliest&key=a&key_partition=true"), [home]);
+    let mut socket = site.subscribe(&json!({"from": {"at": "earliest"}, "key": "a", "key_partition": true}));
+    let frames = until_caught_up(|| socket.frame());
+    assert_eq!(numbers(&frames), [home]);
+
+    scatter_key(&site);
+    let cursor = frames.last().unwrap()["cursor"].as_str().unwrap();
+    assert_eq!(streamed(&site, &format!("cursor={cursor}&key=a&key_partition=true")), [home]);
+}
+
+/// With a filter, `tail` counts the matching records of each partition: in a fetch, in a stream and in a seek.
+#[test]
+fn tail_counts_matching_records() {
+    let site = Site::new(2);
+    let record = |n: u64| json!({"partition": n % 2, "key": format!("k{}", n % 1_000 / 2), "value": n});
+    (0..30).for_each(|batch| site.produce((batch * 100..(batch + 1) * 100).map(record)));
+    let fetched = |query: &str| numbers(&[site.get(&format!("/v1/topics/t/partitions/0/records?{query}"))]);
+    for (query, expected) in [
+        ("tail=0&key=k0", vec![]),
+        ("tail=2&key=k0", vec![1_000, 2_000]),
+        ("tail=4&key=k0", vec![0, 1_000, 2_000]),
+        ("tail=9000&key=k0", vec![0, 1_000, 2_000]),
+        ("tail=2&key=none", vec![]),
+        ("tail=3&filter=value%3C104", vec![98, 100, 102]),
+    ] {
+        assert_eq!(fetched(query), expected, "{query}");
+        assert_eq!(streamed(&site, &format!("partitions=0&{query}")), expected, "{query}");
+    }
+
+    let mut socket = site.subscribe(&json!({"from": {"tail": 1}, "key": "k0"}));
+    assert_eq!(numbers(&until_caught_up(|| socket.frame())), [2_000, 2_001]);
+    ask(&mut socket, &json!({"op": "seek", "id": 1, "sub": 1, "to": {"tail": 2}}), "ok");
+    assert_eq!(numbers(&until_caught_up(|| socket.frame())), [1_000, 1_001, 2_000, 2_001]);
+}
+
+/// The scan for `tail` ends with its budget, of which the first of 64 partitions gets 1 MiB. The stream then has only
+/// the newer matches, but never fewer than the last N records contain.
+#[test]
+fn the_scan_for_tail_is_limited() {
+    let site = Site::new(64);
+    let write = |value: u64| site.produce([json!({"partition": 0, "key": "a", "value": value})]);
+    let pad = || (0..20).for_each(|_| site.produce([json!({"partition": 0, "text": "x".repeat(100_000)})]));
+    for value in 0..3 {
+        pad();
+        write(value);
+    }
+    assert_eq!(streamed(&site, "key=a&tail=3"), [2]);
+    assert_eq!(streamed(&site, "key=a&tail=22"), [1, 2]);
+    assert_eq!(streamed(&site, "key=a&tail=3&partitions=0"), [0, 1, 2]);
+}
+
+/// The Rust client selects records by key and partition. It keeps the key when it reconnects after a cancelled call.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rust_client_follows_a_key() {
+    use tidegate_client::{Client, FollowEvent, FollowOptions, Follower, StartPosition};
+
+    async fn next_position(follower: &mut Follower) -> (u32, u64) {
+        loop {
+            let FollowEvent::Records(records) = follower.next().await.unwrap() else { panic!("a gap") };
+            if let Some(record) = records.first() {
+                return (record.partition, record.offset);
+            }
+        }
+    }
+
+    let site = Site::new(3);
+    let client = Client::new(&site.node.url()).unwrap();
+    let home = scatter_key(&site);
+    let from = StartPosition::Timestamp(0);
+    let of_key = FollowOptions { from, key: Some("a".to_owned()), key_partition: true, ..FollowOptions::default() };
+    assert!(client.follow_with("t", FollowOptions { key: None, ..of_key.clone() }).await.is_err());
+    let mut follower = client.follow_with("t", of_key).await.unwrap();
+    assert_eq!(next_position(&mut follower).await, (home, 0));
+
+    assert!(tokio::time::timeout(std::time::Duration::ZERO, follower.next()).await.is_err());
+    site.produce([json!({"partition": home, "key": "b", "value": 0})]);
+    scatter_key(&site);
+    assert_eq!(next_position(&mut follower).await, (home, 2));
+
+    let options = FollowOptions { from: StartPosition::Offset(1), partitions: Some(vec![2]), ..Default::default() };
+    assert_eq!(next_position(&mut client.follow_with("t", options).await.unwrap()).await, (2, 1));
+}

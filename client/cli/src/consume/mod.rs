@@ -9,7 +9,7 @@ use clap_complete::ArgValueCompleter;
 use tidegate_transfer::consume::{GroupSource, copy};
 use tidegate_transfer::failure::Failure;
 use tidegate_transfer::record::position::PositionArgument;
-use tidegate_transfer::record::read::{ReadOptions, Reader, known, spans};
+use tidegate_transfer::record::read::{ReadOptions, Reader, known, spans_matching};
 use tidegate_transfer::record::show::{RecordOutput, record_format};
 use tidegate_transfer::record::span::Range;
 use tidegate_transfer::record::template::Template;
@@ -123,11 +123,12 @@ async fn consume(arguments: &Arguments, invocation: &Invocation, show: &mut Reco
     let range = Range { from: arguments.from, until: arguments.until, follow: arguments.follow };
     let now = SystemClock::new().wall().millis();
     let known = known(&topic, &arguments.partitions, &range)?;
-    let spans = spans(&client, &topic.name, &known, &range, now).await?;
+    let filter = arguments.filter.clone();
+    let spans =
+        spans_matching(&client, &topic.name, &known, &range, now, arguments.key.as_deref(), filter.as_deref()).await?;
     let key = arguments.key.as_ref().map(|key| Bytes::copy_from_slice(key.as_bytes()));
     // With a key, the number of records to read is not known.
     let limit = arguments.limit.filter(|_| key.is_none());
-    let filter = arguments.filter.clone();
     let options = ReadOptions {
         follow: arguments.follow,
         key,

@@ -305,6 +305,22 @@ pub async fn spans(
     range: &Range,
     now: i64,
 ) -> Result<Vec<Span>, Failure> {
+    spans_matching(client, topic, known, range, now, None, None).await
+}
+
+/// Like [`spans`], but a position such as `-100` counts only the records that have `key` and match `filter`.
+///
+/// # Errors
+/// As [`spans`].
+pub async fn spans_matching(
+    client: &Client,
+    topic: &str,
+    known: &[InitialOffsets],
+    range: &Range,
+    now: i64,
+    key: Option<&str>,
+    filter: Option<&str>,
+) -> Result<Vec<Span>, Failure> {
     range.check(now).map_err(Failure::Usage)?;
     let one = |mut known: InitialOffsets| async move {
         let mut found = HashMap::new();
@@ -317,7 +333,7 @@ pub async fn spans(
         let mut tails = HashMap::new();
         for point in [Some(range.from), range.until] {
             let Some(PositionArgument::BeforeEnd(records)) = point else { continue };
-            let tail = client.tail_offsets(topic, known.partition, records).await?;
+            let tail = client.tail_offsets_matching(topic, known.partition, records, key, filter).await?;
             // The records were counted back from this end offset, which may be newer than the topic description.
             known.latest = tail.end;
             tails.insert(records, tail.start);
