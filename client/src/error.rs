@@ -198,6 +198,11 @@ impl Error {
         Duration::from_secs(seconds.unwrap_or(0)).min(RETRY_AFTER_MAX)
     }
 
+    /// The key's current `key_end`, if the error is `key-changed`.
+    pub fn key_end(&self) -> Option<u64> {
+        self.problem()?.extras.get("key_end")?.as_u64()
+    }
+
     /// Whether the credential was rejected and the request had no effect. This includes a 401 from a proxy, because the
     /// proxy has then not forwarded the request.
     pub(crate) fn is_unauthenticated(&self) -> bool {

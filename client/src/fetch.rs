@@ -79,7 +79,7 @@ impl Fetch {
 
     /// Returns the offset at which the response must start. It is known only if the fetch specifies an offset and does
     /// not allow an offset reset.
-    fn start(&self) -> Option<u64> {
+    pub(crate) fn start(&self) -> Option<u64> {
         match (self.from, self.reset) {
             (StartPosition::Offset(offset), OffsetReset::Error) => Some(offset),
             _ => None,
@@ -88,6 +88,12 @@ impl Fetch {
 
     fn bytes(&self) -> usize {
         usize::try_from(self.max_bytes.unwrap_or(FETCH_BYTES_MAX)).unwrap_or(usize::MAX)
+    }
+
+    /// Adds these parameters to a request for records as JSON, and limits the size of its response.
+    pub(crate) fn on_records(&self, call: Call) -> Call {
+        let bound = ResponseLimit::Bytes(self.bytes().max(JSON_RECORD_BYTES) + JSON_AROUND_BYTES);
+        self.on(call).query_if("max_records", self.max_records).bounded(bound)
     }
 
     fn on(&self, call: Call) -> Call {
@@ -153,7 +159,7 @@ pub struct FetchedBatches {
 impl FetchedRecords {
     /// Parses a JSON fetch response, and checks that its records' offsets increase from `start` and stay below
     /// `next_offset`.
-    fn read(response: &HttpResponse, start: Option<u64>) -> Result<Self, Error> {
+    pub(crate) fn read(response: &HttpResponse, start: Option<u64>) -> Result<Self, Error> {
         let page: Self = response.json()?;
         let mut next = start.unwrap_or(0);
         for record in &page.records {
@@ -295,9 +301,7 @@ pub(crate) fn batches_call(topic: &str, partition: u32, fetch: &Fetch) -> Call {
 }
 
 fn records_call(topic: &str, partition: u32, fetch: &Fetch) -> Call {
-    let call = Call::new(Method::GET, in_partition(topic, &partition.to_string(), "records"));
-    let bound = ResponseLimit::Bytes(fetch.bytes().max(JSON_RECORD_BYTES) + JSON_AROUND_BYTES);
-    fetch.on(call).query_if("max_records", fetch.max_records).bounded(bound)
+    fetch.on_records(Call::new(Method::GET, in_partition(topic, &partition.to_string(), "records")))
 }
 
 /// Builds a request to find where a partition's last `records` records begin. The client cannot simply subtract

@@ -2,8 +2,8 @@
 //!
 //! Record values are preserved byte for byte. Every error reports whether the request may have had side effects. A
 //! [`Client`] tries the next server only if it cannot connect or the node is out of service, and otherwise retries a
-//! request only after a 401, with a new token. A [`Producer`] and the [`transaction`] methods retry failed requests
-//! without creating duplicates.
+//! request only after a 401, with a new token. A [`Producer`] and the [`transaction`] and [`keys`] methods retry failed
+//! requests without creating duplicates.
 //!
 //! ```no_run
 //! use tidegate_client::{Client, Fetch, NewRecord, NewTopic, ProduceOptions};
@@ -46,6 +46,7 @@
 //! | [`record`], [`serializer`] | records and their values; typed keys and values |
 //! | [`produce`] | writing records: JSON, lines, stored batches |
 //! | [`fetch`] | reading records: JSON, stored batches, single values, offsets |
+//! | [`keys`] | one key's value and records, conditional appends, deleting and listing keys |
 //! | [`batch`] | encoding stored batches |
 //! | [`producer`], [`identity`] | batching, retries, acknowledgements; producer ids |
 //! | [`partitioner`] | choosing a partition for each record |
@@ -53,7 +54,7 @@
 //! | [`group_consumer`] | a member of a consumer group; a worker that writes each result once |
 //! | [`transaction`] | records and offsets that are committed together |
 //! | [`queue`] | queues, and their workers |
-//! | `retry` | retries for transaction and queue requests |
+//! | `retry` | retries for transaction, queue and key requests |
 //! | [`follower`] | following a topic over a WebSocket |
 //!
 //! The crate's root exports the public modules of three private folders:
@@ -83,6 +84,7 @@ pub mod fetch;
 pub mod follower;
 pub mod group_consumer;
 pub mod identity;
+pub mod keys;
 pub mod partitioner;
 pub mod produce;
 pub mod producer;
@@ -121,6 +123,7 @@ pub use group_consumer::{
     RebalanceListener, Worker,
 };
 pub use identity::{BoundProducer, ProducerIdentity};
+pub use keys::{KeyPage, KeyRecords, KeyValue, ListedKey};
 pub use partitioner::Partitioner;
 pub use produce::{Acks, AppendedBatches, Lines, ProduceOptions, Produced, ProducedLines, RecordPosition};
 pub use producer::{Delivery, Producer, ProducerBuilder, ProducerConfig, ProducerError, ProducerMetrics};

@@ -132,7 +132,7 @@ impl AppendedBatches {
 }
 
 impl Produced {
-    fn read(response: &HttpResponse, acks: Acks, records: usize) -> Result<Self, Error> {
+    pub(crate) fn read(response: &HttpResponse, acks: Acks, records: usize) -> Result<Self, Error> {
         let produced: Self = response.json()?;
         if produced.results.iter().any(|position| Offset::new(position.offset).is_none()) {
             return Err(response.unexpected("it has an offset beyond 2^53 - 1, the maximum"));

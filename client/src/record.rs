@@ -83,7 +83,7 @@ impl Serialize for Header {
 }
 
 /// Serializes bytes as text if they are valid UTF-8, and otherwise as base64 under a different field name.
-fn serialize_bytes<M: SerializeMap>(
+pub(crate) fn serialize_bytes<M: SerializeMap>(
     map: &mut M,
     bytes: &[u8],
     text: &'static str,
@@ -194,6 +194,29 @@ impl Serialize for NewRecord {
     }
 }
 
+/// A record to write, with an optional condition on its key.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub(crate) struct ConditionalRecord {
+    #[serde(flatten)]
+    pub(crate) record: NewRecord,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) expected_key_end: Option<u64>,
+}
+
+impl ConditionalRecord {
+    /// Gives all `records` the key. Only the first record gets the condition, because the server writes either all
+    /// records of a conditional request or none.
+    pub(crate) fn of_key(
+        key: &Bytes,
+        mut expected_key_end: Option<u64>,
+        records: impl IntoIterator<Item = NewRecord>,
+    ) -> Vec<Self> {
+        let with_key =
+            |record: NewRecord| Self { record: record.key(key.clone()), expected_key_end: expected_key_end.take() };
+        records.into_iter().map(with_key).collect()
+    }
+}
+
 /// A stored record.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Record {
@@ -259,7 +282,10 @@ fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<RawV
     Box::<RawValue>::deserialize(deserializer).map(Some)
 }
 
-fn from_either<E: serde::de::Error>(text: Option<String>, base64: Option<String>) -> Result<Option<Bytes>, E> {
+pub(crate) fn from_either<E: serde::de::Error>(
+    text: Option<String>,
+    base64: Option<String>,
+) -> Result<Option<Bytes>, E> {
     match (text, base64) {
         (Some(text), None) => Ok(Some(text.into())),
         (None, Some(base64)) => Ok(Some(BASE64.decode(base64).map_err(E::custom)?.into())),

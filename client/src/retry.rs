@@ -1,5 +1,5 @@
-//! Retries transaction and queue requests. The final error reports possible side effects of any attempt, not only the
-//! last one.
+//! Retries transaction, queue and key requests. The final error reports possible side effects of any attempt, not only
+//! the last one.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;

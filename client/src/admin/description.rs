@@ -83,6 +83,13 @@ impl PartitionDescription {
     }
 }
 
+impl TopicDescription {
+    /// The topic's config `key.index`: `none`, `lookup` or `history`.
+    pub fn key_index(&self) -> &str {
+        self.config.get(tidegate_types::topic_config::KEY_INDEX).map_or("none", |entry| entry.value.as_str())
+    }
+}
+
 /// One config of a topic, or of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigEntry {

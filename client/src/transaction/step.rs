@@ -1,12 +1,13 @@
 //! Builds a step, which is everything that one request adds to a transaction, and validates the step's results.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::admin::group::GroupOffset;
 use crate::error::Error;
 use crate::produce::RecordPosition;
-use crate::record::NewRecord;
+use crate::record::{ConditionalRecord, NewRecord};
 use crate::transport::call::HttpResponse;
 
 /// The writes that one request adds to a transaction: records for any topics, one group's offsets, and one queue's
@@ -32,7 +33,7 @@ struct Part {
     partition: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expected_offset: Option<u64>,
-    records: Vec<NewRecord>,
+    records: Vec<ConditionalRecord>,
 }
 
 /// The positions of the records that one `produce` or `produce_at` call added to a [`Step`].
@@ -43,6 +44,10 @@ pub struct ProducedPart {
     pub results: Vec<RecordPosition>,
 }
 
+fn unconditional(records: impl IntoIterator<Item = NewRecord>) -> Vec<ConditionalRecord> {
+    records.into_iter().map(|record| ConditionalRecord { record, expected_key_end: None }).collect()
+}
+
 impl Step {
     /// Returns a step with no records, offsets or acknowledgements.
     pub fn new() -> Self {
@@ -51,7 +56,7 @@ impl Step {
 
     /// Adds records for a topic. Each goes to the partition that it names, or to the partition of its key.
     pub fn produce(mut self, topic: &str, records: impl IntoIterator<Item = NewRecord>) -> Self {
-        let records = Vec::from_iter(records);
+        let records = unconditional(records);
         if !records.is_empty() {
             self.produce.push(Part { topic: topic.to_owned(), partition: None, expected_offset: None, records });
         }
@@ -71,8 +76,23 @@ impl Step {
             topic: topic.to_owned(),
             partition: Some(partition),
             expected_offset: Some(expected_offset),
-            records: Vec::from_iter(records),
+            records: unconditional(records),
         });
+        self
+    }
+
+    /// Adds records for one key of a topic with a key index, on the condition that the key's `key_end` is still
+    /// `expected_key_end`. Otherwise the step fails with `key-changed`. `records` must not be empty, or the server
+    /// rejects the request.
+    pub fn append_to_key(
+        mut self,
+        topic: &str,
+        key: &[u8],
+        expected_key_end: u64,
+        records: impl IntoIterator<Item = NewRecord>,
+    ) -> Self {
+        let records = ConditionalRecord::of_key(&Bytes::copy_from_slice(key), Some(expected_key_end), records);
+        self.produce.push(Part { topic: topic.to_owned(), partition: None, expected_offset: None, records });
         self
     }
 

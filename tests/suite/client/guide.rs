@@ -184,6 +184,22 @@ async fn transactions(client: &Client) -> Outcome {
     Ok(())
 }
 
+async fn by_key(client: &Client) -> Outcome {
+    let config = [("key.index", "history"), ("key.idle.ms", "-1")].map(|(name, value)| (name.into(), value.into()));
+    client.ensure_topic("carts", &NewTopic { config: config.into(), ..NewTopic::default() }).await?;
+
+    let event = [NewRecord::text("add tea")];
+    let options = ProduceOptions::default();
+    let seen = client.key_records("carts", b"anna", &Fetch::default()).await?;
+    client.append_to_key("carts", b"anna", Some(seen.key_end), &event, &options).await?;
+
+    // A second write with the same condition fails, because the key has changed.
+    let conflict = client.append_to_key("carts", b"anna", Some(seen.key_end), &event, &options).await;
+    let latest = client.key_value("carts", b"anna").await?;
+    assert_eq!(conflict.err().and_then(|error| error.key_end()), latest.map(|value| value.key_end));
+    Ok(())
+}
+
 /// The code on the page works against a node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_code_works() {
@@ -198,6 +214,7 @@ async fn the_code_works() {
     assert_eq!(shared_work(&client).await.unwrap(), 1 + 1 + 1_000 + 100);
     transactions(&client).await.unwrap();
     queue_work(&client).await.unwrap();
+    by_key(&client).await.unwrap();
 }
 
 fn page() -> String {

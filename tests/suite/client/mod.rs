@@ -5,6 +5,7 @@ mod faults;
 mod groups;
 mod guide;
 mod https;
+mod keys;
 mod polled_batches;
 mod reads;
 pub(crate) mod tokens;
