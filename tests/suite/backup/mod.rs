@@ -2,6 +2,7 @@
 //! encodings.
 
 pub(crate) mod accounts;
+mod keys;
 mod positions;
 
 use std::os::unix::fs::PermissionsExt;

@@ -20,7 +20,7 @@ use tidegate_types::{ErrorCode, Offset, StoredBatch};
 
 use super::folder::{Folder, Writer};
 use super::history;
-use super::manifest::{Backup, PartitionBackup, TopicBackup, partition_name};
+use super::manifest::{Backup, PartitionBackup, TopicBackup, ignores_default, partition_name};
 use super::retry::RetryLimit;
 
 /// The size at which a backup file is closed and the next is started. After an interrupted backup, at most this many
@@ -64,9 +64,10 @@ struct SourcePartition<'t> {
 }
 
 /// Whether a topic must be copied in full instead of incrementally, because compaction is enabled for the topic, or was
-/// enabled at the previous backup run.
+/// enabled at the previous backup run. A topic with `key.index=history` counts as compacted.
 fn is_full_copy(topic: &TopicDescription, before: Option<&TopicBackup>) -> bool {
     topic.config.get("cleanup.policy").is_some_and(|policy| policy.value.contains("compact"))
+        || topic.key_index() == "history"
         || before.is_some_and(TopicBackup::is_compacted)
 }
 
@@ -190,6 +191,7 @@ impl<'r> Download<'r> {
             // Also save values inherited from the cluster. The cluster that the topic is restored to may have different
             // defaults, which could delete records.
             .filter(|(_, entry)| entry.source != "default")
+            .filter(|(name, entry)| entry.source == "topic" || !ignores_default(topic, name))
             .map(|(name, entry)| (name.clone(), entry.value.clone()))
             .collect();
         let before = self.backup.topics.get(&topic.name);

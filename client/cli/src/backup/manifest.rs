@@ -11,9 +11,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use tidegate_client::TopicDescription;
 use tidegate_client::backup::TopicHistory;
 use tidegate_client::queue::{QueueSettings, QueueSnapshot};
 use tidegate_transfer::checksum::Checksum;
+use tidegate_types::topic_config::KEY_INDEX;
 use tidegate_types::{Offset, TopicName};
 
 const FORMAT: &str = "tidegate-backup";
@@ -127,9 +129,17 @@ pub(super) struct TopicBackup {
 }
 
 impl TopicBackup {
+    /// Whether the cleaner removes records from the middle of the topic's log.
     pub(super) fn is_compacted(&self) -> bool {
         self.config.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+            || self.config.get(KEY_INDEX).is_some_and(|index| index == "history")
     }
+}
+
+/// Whether `topic` ignores the cluster's default for the config `name`, and rejects that value as its own. Retention
+/// does not apply to a topic with `key.index=history`.
+pub(super) fn ignores_default(topic: &TopicDescription, name: &str) -> bool {
+    topic.key_index() == "history" && matches!(name, "retention.ms" | "retention.bytes")
 }
 
 /// The copy of a partition's offsets `[start_offset, end_offset)`. Offsets that no file covers have no records.

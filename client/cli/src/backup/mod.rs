@@ -38,7 +38,7 @@ use crate::syntax::topic_name;
 pub(crate) enum BackupCommand {
     /// Back up topics, group offsets, queues, configs and accounts to a directory. Later runs are incremental
     #[command(
-        after_help = "Producers and consumers can keep running. Each partition is copied up to the end offset that it\nhad when the run started. If a run is interrupted, the next run resumes it. Records stay in the\nbackup after they are trimmed or deleted on the node. Compacted topics are always copied in full.\n\nExamples:\n  tidegate backup create /backup/tidegate\n  tidegate backup create /backup/tidegate --key-file backup.key\n  tidegate backup create /backup/tidegate orders 'payments-*'"
+        after_help = "Producers and consumers can keep running. Each partition is copied up to the end offset that it\nhad when the run started. If a run is interrupted, the next run resumes it. Records stay in the\nbackup after they are trimmed or deleted on the node. Compacted topics, and topics with\nkey.index=history, are always copied in full.\n\nExamples:\n  tidegate backup create /backup/tidegate\n  tidegate backup create /backup/tidegate --key-file backup.key\n  tidegate backup create /backup/tidegate orders 'payments-*'"
     )]
     Create {
         /// The backup's directory; it is created if it does not exist

@@ -20,7 +20,7 @@ use tidegate_types::topic_config::definition;
 use super::accounts::{self, AccountOptions};
 use super::folder::Folder;
 use super::groups::OffsetRestore;
-use super::manifest::{AccessMode, Backup, partition_name};
+use super::manifest::{AccessMode, Backup, ignores_default, partition_name};
 use super::queues::QueueRestore;
 use super::retry::{RetryLimit, unless};
 use super::selection::{brokers, matching};
@@ -335,7 +335,8 @@ impl Run<'_> {
         // could delete the topic's records.
         let inherited =
             topic.config.iter().filter(|(key, own)| own.source == "cluster" && !backup.config.contains_key(*key));
-        let deleting = inherited.filter(|(key, _)| DELETING_CONFIGS.contains(&key.as_str()));
+        let deleting =
+            inherited.filter(|(key, _)| DELETING_CONFIGS.contains(&key.as_str()) && !ignores_default(&topic, key));
         let config = deleting.map(|(key, _)| (key.clone(), definition(key).map(|it| it.default.to_owned())));
         let change = TopicChange { partitions: None, config: config.collect() };
         if !change.config.is_empty() {
