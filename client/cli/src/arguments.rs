@@ -39,7 +39,7 @@ Exit codes:
   130  Ctrl-C";
 
 /// The order of the commands on the help page, including those defined outside this crate, such as `serve`.
-const ORDER: [&str; 32] = [
+const ORDER: [&str; 33] = [
     "serve",
     "dev",
     "topic",
@@ -47,6 +47,7 @@ const ORDER: [&str; 32] = [
     "consume",
     "tail",
     "find",
+    "key",
     "group",
     "queue",
     "transaction",
@@ -145,6 +146,12 @@ pub(crate) enum Command<L: Subcommand> {
     Tail(tail::Arguments),
     /// Find the records that have a given key
     Find(find::Arguments),
+    /// Read, write, delete and list the keys of a topic that has a key index
+    #[command(subcommand)]
+    #[command(
+        after_help = "Examples:\n  tidegate topic create carts -c key.index=lookup\n  tidegate key put carts cart-7 tea\n  tidegate key get carts cart-7"
+    )]
+    Key(crate::key::KeyCommand),
     /// Inspect and delete consumer groups, and reset their offsets
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate group list\n  tidegate group describe billing")]

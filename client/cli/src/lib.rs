@@ -29,6 +29,7 @@ mod context;
 mod find;
 mod group;
 mod invocation;
+mod key;
 mod manual;
 mod node;
 mod node_table;
@@ -98,6 +99,7 @@ fn execute<L: Subcommand>(
         Command::Consume(arguments) => consume::run(arguments, invocation),
         Command::Tail(arguments) => tail::run(arguments, invocation),
         Command::Find(arguments) => find::run(arguments, invocation),
+        Command::Key(command) => key::run(command, invocation),
         Command::Group(command) => group::run(command, invocation),
         Command::Queue(command) => queue::run(command, invocation),
         Command::Transaction(command) => transaction::run(command, invocation),

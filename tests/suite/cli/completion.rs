@@ -60,6 +60,8 @@ fn bash_completes() {
     let types = ["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
     for (line, offered) in [
         ("tidegate topic describe ord", &["orders"][..]),
+        ("tidegate key history ord", &["orders"]),
+        ("tidegate topic create new -c key.index=h", &["history"]),
         ("tidegate topic des", &["describe"]),
         ("tidegate topic config get orders retention.", &["retention.bytes", "retention.ms"]),
         ("tidegate topic config set orders retention.m", &["retention.ms="]),

@@ -4,6 +4,7 @@ mod bench;
 mod completion;
 mod endings;
 mod filters;
+mod keys;
 mod others;
 mod produce;
 mod queues;

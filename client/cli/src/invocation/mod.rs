@@ -350,7 +350,10 @@ impl Invocation {
             Error::Problem(problem) if problem.code == "topic-not-found" => return self.with_nearest_topic(failure).await,
             error if is_foreign(error) => format!("is the server at {} a Tidegate node? ({})", server.url, server.origin),
             Error::Broken(_) => format!("the server is {} ({})", server.url, server.origin),
-            _ => return failure,
+            _ => match error.problem().and_then(advice::keys) {
+                Some(advice) => advice,
+                None => return failure,
+            },
         };
         match failure {
             Failure::Client(error) => Failure::Advised(error, advice),

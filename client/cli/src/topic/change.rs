@@ -147,6 +147,12 @@ impl PartitionsAddArguments {
                 live.name
             )));
         }
+        if total > now && live.key_index() != "none" {
+            return Err(Failure::Usage(format!(
+                "topic {} has a key index, so partitions cannot be added: its keys would move to other partitions",
+                live.name
+            )));
+        }
         Ok(total)
     }
 }

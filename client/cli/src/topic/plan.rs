@@ -257,8 +257,8 @@ fn default_of(topic: &TopicDescription, key: &str) -> Option<String> {
     unset.or_else(|| topic_config::definition(key).map(|definition| definition.default.to_owned()))
 }
 
-/// If the change to the config `key` lowers a retention limit or adds a cleanup policy, describes the records that can
-/// be deleted as a result. Returns `None` for any other change.
+/// If the change to the config `key` lowers a retention or idle limit or adds a cleanup policy, describes the records
+/// that can be deleted as a result. Returns `None` for any other change.
 fn loss(acts: &impl Fn(&str) -> bool, key: &str, before: &str, after: &str) -> Option<String> {
     // -1 means no limit.
     let bound = |text: &str| text.trim().parse().ok().map(|n: i64| if n < 0 { i64::MAX } else { n });
@@ -272,6 +272,9 @@ fn loss(acts: &impl Fn(&str) -> bool, key: &str, before: &str, after: &str) -> O
         "retention.ms" if shrinks() => Some(format!("records written more than {} ago", amount::millis(bound(after)?))),
         "retention.bytes" if shrinks() => {
             Some(format!("records beyond {} in each partition", amount::bytes(bound(after)?)))
+        }
+        "key.idle.ms" if shrinks() => {
+            Some(format!("keys last written more than {} ago", amount::millis(bound(after)?)))
         }
         // A policy only matters if the version implements it.
         "cleanup.policy" if turns_on("compact") && acts("min.cleanable.dirty.ratio") => {
@@ -344,6 +347,9 @@ mod tests {
             (&[("cleanup.policy", "compact")], ("cleanup.policy", None), true),
             (&[("cleanup.policy", "compact,delete")], ("cleanup.policy", Some("compact")), false),
             (&[], ("segment.ms", Some("1")), false),
+            (&[], ("key.index", Some("lookup")), false),
+            (&[("key.idle.ms", "-1")], ("key.idle.ms", Some("60000")), true),
+            (&[("key.idle.ms", "60000")], ("key.idle.ms", Some("-1")), false),
         ] {
             let plan = config_where(|_| true, &topic(now), &NONE, &set(&[then]));
             assert!(!plan.is_empty(), "{then:?}");

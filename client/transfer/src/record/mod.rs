@@ -53,7 +53,7 @@ fn text_or_bytes(bytes: &[u8]) -> Value {
 /// an array, and otherwise as text or binary.
 ///
 /// Numbers, strings, `true`, `false` and `null` stay text, because `007` or `null` on a line is rarely meant as JSON.
-fn plain_value(bytes: &[u8]) -> Value {
+pub fn plain_value(bytes: &[u8]) -> Value {
     // A `RawValue` does not keep white space around it, so lines with such space stay text.
     let is_framed = matches!((bytes.first(), bytes.last()), (Some(b'{'), Some(b'}')) | (Some(b'['), Some(b']')));
     match is_framed.then(|| serde_json::from_slice::<&RawValue>(bytes)) {
