@@ -82,7 +82,7 @@ pub use proxies::TrustedProxies;
 pub use push::run_pushes;
 pub use state::{ApiConfig, ApiState, AuthConfig, RenderMetrics};
 pub use tidegate_listener::accept::listen;
-pub use tidegate_listener::jwt::{IssuerConfig, IssuerFile, Issuers};
+pub use tidegate_listener::jwt::{IssuerConfig, IssuerFile, Issuers, ScopeTemplate};
 pub use tidegate_listener::tls;
 
 /// The routes that are not on the data path.

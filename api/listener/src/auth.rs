@@ -80,5 +80,7 @@ async fn verify_jwt(issuers: Option<&Issuers>, text: &str) -> Result<Identity, A
 
     let principal = Principal::user(&verified.name).ok_or(CredentialFault::Invalid)?;
     let groups: Option<Vec<_>> = verified.groups.iter().map(|group| Principal::group(group)).collect();
-    Ok(Identity::new(Method::Jwt, principal, groups.ok_or(CredentialFault::Invalid)?, Some(verified.expires_at)))
+    let groups = groups.ok_or(CredentialFault::Invalid)?;
+    let identity = Identity::new(Method::Jwt, principal, groups, Some(verified.expires_at));
+    Ok(Identity { scope: verified.scope, ..identity })
 }

@@ -1,15 +1,17 @@
 //! Authenticates HTTP requests: decodes the credential, has it verified, and turns a failure into an error response.
 
+use axum::http::Uri;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use tidegate_cluster::Gateway;
 use tidegate_listener::auth::{self, AuthError, Credential};
 use tidegate_listener::client::Client;
 use tidegate_listener::jwt::JwtError;
-use tidegate_model::security::{CredentialFault, TokenSecret};
+use tidegate_model::security::{CredentialFault, SignedTicket, TokenSecret};
 use tidegate_types::ErrorCode;
 
 use super::credential::{HttpCredential, user_and_password};
+use super::signed_target::signed_target;
 use crate::error::ApiError;
 use crate::state::ApiState;
 
@@ -40,15 +42,21 @@ pub(crate) async fn authenticate(
     verified.map_err(problem)
 }
 
-/// Authenticates a request for `path` by its ticket, a short-lived credential in the URL. Returns a `Gateway` with the
+/// Authenticates a request for `uri` by its ticket, a short-lived credential in the URL. Returns a `Gateway` with the
 /// permissions of the user who created the ticket.
 ///
 /// # Errors
 /// 401 `unauthenticated`, also if a token is passed instead of a ticket; errors from the metadata quorum.
-pub(crate) async fn redeem(state: &ApiState, client: &Client, ticket: &str, path: &str) -> Result<Gateway, ApiError> {
+pub(crate) async fn redeem(state: &ApiState, client: &Client, ticket: &str, uri: &Uri) -> Result<Gateway, ApiError> {
     let node = state.node()?;
-    let secret = TokenSecret::parse(ticket).ok_or(CredentialFault::Invalid)?;
-    let caller = node.on_behalf_of(node.redeem_ticket(&secret, path).await?, client.address);
+    let identity = if let Some(signed) = SignedTicket::parse(ticket) {
+        let target = signed_target(uri.path(), uri.query().unwrap_or_default()).ok_or(CredentialFault::Invalid)?;
+        node.verify_signed_ticket(&signed, &target).await?
+    } else {
+        let secret = TokenSecret::parse(ticket).ok_or(CredentialFault::Invalid)?;
+        node.redeem_ticket(&secret, uri.path()).await?
+    };
+    let caller = node.on_behalf_of(identity, client.address);
     caller.check_credential()?;
     Ok(caller)
 }

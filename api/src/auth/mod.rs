@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`credential`] | the credential in a request |
 //! | [`authenticate`] | verifying the credential |
+//! | [`signed_target`] | the part of a URL that a signed ticket is valid for |
 //! | [`rules`] | the permission that each route needs |
 //! | [`revocation`] | when a stream rechecks permissions |
 //! | [`metered`] | charging bodies to quotas |
@@ -15,3 +16,4 @@ pub mod credential;
 pub(crate) mod metered;
 pub(crate) mod revocation;
 pub mod rules;
+pub mod signed_target;

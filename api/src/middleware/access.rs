@@ -204,7 +204,7 @@ impl AccessControl {
         };
         if let Some(ticket) = &access.ticket {
             let ticket = if head.method == Method::GET { ticket.as_str() } else { "" };
-            return redeem(&self.state, &access.client, ticket, head.uri.path()).await.map(Some).map_err(explained);
+            return redeem(&self.state, &access.client, ticket, head.uri).await.map(Some).map_err(explained);
         }
         let verified = match self.credential(access, head) {
             Ok(credential) => authenticate(&self.state, &access.client, credential).await.inspect(|caller| {

@@ -33,7 +33,7 @@ pub use path::{
     GroupMemberPath, GroupPath, JobPath, NodePath, PartitionPath, ProducerPath, QueuePath, ReassignmentPath,
     RecordPath, TokenPath, TopicPath, TransactionPath, UserPath, is_producer_name, partition_of,
 };
-pub(crate) use query::parse as parse_query;
 pub use query::{NoParameters, Query, require_range};
+pub(crate) use query::{parse as parse_query, value as query_value};
 pub use text_start::{JsonStart, is_utf16, without_bom};
 pub use upload::BodyMemory;

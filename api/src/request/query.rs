@@ -70,6 +70,21 @@ pub(crate) fn parse<T: DeserializeOwned>(query: &str) -> Result<T, ApiError> {
     T::deserialize(Parameters { pairs: &pairs }).map_err(|failure| failure.into_api_error())
 }
 
+/// Finds one parameter in a query string, and decodes it exactly as [`parse`] does.
+///
+/// # Errors
+/// 400 `malformed-parameter`, also if the parameter is repeated.
+pub(crate) fn value<'q>(query: &'q str, wanted: &'static str) -> Result<Option<Cow<'q, str>>, ApiError> {
+    let mut found = None;
+    for pair in query.split('&') {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        if decoded(name)? == wanted && found.replace(decoded(value)?).is_some() {
+            return Err(ApiError::malformed_parameter(wanted, "must not be repeated"));
+        }
+    }
+    Ok(found)
+}
+
 /// The maximum number of parameters, which is more than any route needs. A limit is required because each parameter is
 /// compared with all others.
 const PARAMETERS_MAX: usize = 64;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use tidegate_api::{IssuerConfig, IssuerFile};
+use tidegate_api::{IssuerConfig, IssuerFile, ScopeTemplate};
 use tidegate_storage::io::read_config_file;
 use tidegate_types::suggest::nearest;
 
@@ -34,6 +34,8 @@ pub const ISSUER_DEFINITIONS: &[Definition] = &[
     define("auth.jwt.<name>.jwks.uri", Kind::Text, "", "The URL of the identity provider's keys; by default the one in the issuer's OpenID discovery document."),
     define("auth.jwt.<name>.principal.claim", Kind::Text, "sub", "The claim with the caller's name. Dots select nested fields."),
     define("auth.jwt.<name>.principal.prefix", Kind::Text, "<name>/", "The prefix added to the caller's name and groups to form principals. If it is empty, the identity provider can issue tokens for local users, including admin."),
+    define("auth.jwt.<name>.scope.actions", Kind::List, "read,write", "What callers may do with the keys in scope.keys, chosen from read, write and delete. ACLs must also allow reading and writing."),
+    define("auth.jwt.<name>.scope.keys", Kind::List, "", "If set, callers can use only these record keys. Each template names one claim in braces, and ends with * if it is a prefix, as in `user/{sub}/*`."),
 ];
 
 /// Resolves a config name of the form `auth.jwt.<name>.…`. Returns `None` if `key` does not resemble that form.
@@ -87,6 +89,8 @@ fn issuer(name: &str, settings: &[Setting]) -> Result<IssuerConfig, String> {
         read_config_file(Path::new(path)).map_err(|error| refuse(&error))
     };
     let file = |path: &str| IssuerFile::new(path.into(), read_config_file);
+    let scope_keys = values.list("auth.jwt.<name>.scope.keys");
+    let scope = ScopeTemplate::parse(&scope_keys, &values.list("auth.jwt.<name>.scope.actions"));
     Ok(IssuerConfig {
         name: name.to_owned(),
         issuer: values.text("auth.jwt.<name>.issuer").to_owned(),
@@ -101,6 +105,7 @@ fn issuer(name: &str, settings: &[Setting]) -> Result<IssuerConfig, String> {
         principal_claim: values.text("auth.jwt.<name>.principal.claim").to_owned(),
         groups_claim: values.optional("auth.jwt.<name>.groups.claim").map(str::to_owned),
         prefix: values.text("auth.jwt.<name>.principal.prefix").to_owned(),
+        scope: scope.map_err(|problem| format!("{start}{problem}"))?,
         clock_skew: Duration::from_millis(values.number("auth.jwt.<name>.clock.skew.ms")),
         console_client_id: values.optional("auth.jwt.<name>.console.client.id").map(str::to_owned),
         console_scope: values.text("auth.jwt.<name>.console.scope").to_owned(),

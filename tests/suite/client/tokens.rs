@@ -405,6 +405,10 @@ async fn tickets_and_sessions() {
             .status,
         200
     );
+    // The ticket is accepted, so the request fails only because the topic has no key index.
+    let signed = site.admin.create_signed_ticket("/v1/topics/t/keys/a", 600_000).await.unwrap();
+    let read = Request::get(&format!("/v1/topics/t/keys/a?ticket={}", signed.ticket.expose()));
+    assert_eq!(read.send(site.node.address()).unwrap().code(), "no-key-index");
     let session = site.admin.create_session().await.unwrap();
     let mut headers = RequestHeaders::default();
     headers.set("Cookie", session.set_cookie.expose().split(';').next().unwrap()).unwrap();

@@ -5,6 +5,7 @@ mod audit;
 mod credentials;
 mod endpoints;
 mod jwt;
+mod key_scopes;
 mod live;
 mod names;
 mod nodes;

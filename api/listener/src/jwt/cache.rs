@@ -10,7 +10,7 @@ use super::keys::Digest;
 /// The maximum size of each half (young and old generation) of the cache of verified JWTs. It is enough for about
 /// 15,000 tokens that list no user groups.
 const GENERATION_BYTES_MAX: usize = 4 << 20;
-/// Estimated memory overhead of a cached JWT, and of each user group that it lists, excluding the strings.
+/// Estimated memory overhead of a cached JWT, and of each of its user groups and keys, excluding the strings.
 const ENTRY_BYTES: usize = 256;
 const GROUP_BYTES: usize = 48;
 
@@ -44,7 +44,9 @@ impl Cache {
 
     pub(super) fn insert(&mut self, token: Digest, entry: Arc<Entry>) {
         let caller = &entry.claims.caller;
+        let keys = caller.scope.iter().flat_map(|scope| scope.keys.iter().flatten());
         let bytes = ENTRY_BYTES
+            + keys.map(|key| GROUP_BYTES + key.text().len()).sum::<usize>()
             + caller.name.len()
             + caller.groups.iter().map(|group| GROUP_BYTES + group.len()).sum::<usize>();
         if self.young_bytes + bytes > GENERATION_BYTES_MAX {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use tidegate_model::security::Scope;
 use tidegate_types::Timestamp;
 
 use super::config::IssuerConfig;
@@ -23,6 +24,8 @@ pub struct Verified {
     pub name: String,
     /// The user's group names, each with the issuer's configured prefix and without `Group:`. Sorted and deduplicated.
     pub groups: Vec<String>,
+    /// The scope that the issuer's configuration derives from the claims, if any.
+    pub scope: Option<Scope>,
     /// The first moment at which the token is refused: `exp` plus the clock skew.
     pub expires_at: Timestamp,
 }
@@ -49,14 +52,16 @@ impl Claims {
         let name = find(payload, &config.principal_claim).and_then(|claim| prefixed(claim, config));
         let name = name.ok_or(JwtError::Invalid("the token's principal claim is missing or not a valid name"))?;
         // Some providers let users enter any email address without verifying it.
-        if config.principal_claim == "email"
+        if (config.principal_claim == "email" || config.scope.as_ref().is_some_and(|scope| scope.uses("email")))
             && payload.get("email_verified").is_some_and(|is| *is != true && *is != "true")
         {
             return Err(JwtError::Invalid("the token's email address is not verified"));
         }
         let groups = groups(payload, config)?;
+        let values_of = |path: &str| find(payload, path).filter(|claim| !claim.is_null()).map(items);
+        let scope = config.scope.as_ref().map(|scope| scope.fill(values_of)).transpose()?;
         Ok(Self {
-            caller: Verified { name, groups, expires_at: Timestamp::from_millis(end.saturating_add(skew)) },
+            caller: Verified { name, groups, scope, expires_at: Timestamp::from_millis(end.saturating_add(skew)) },
             not_before,
         })
     }

@@ -10,6 +10,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
 use super::file::{IssuerFile, bearer_token, key_set};
+use super::scope::ScopeTemplate;
 
 const PREFIX_BYTES_MAX: usize = 64;
 
@@ -42,6 +43,8 @@ pub struct IssuerConfig {
     pub groups_claim: Option<String>,
     /// The prefix added to the caller's name and to each group name.
     pub prefix: String,
+    /// Restricts each caller to the record keys that its claims name; `None` for no restriction.
+    pub scope: Option<ScopeTemplate>,
     /// The clock skew tolerated when checking a token's `exp` and `nbf` claims.
     pub clock_skew: Duration,
     /// The web console's public OAuth client id at this provider; `None` if the console does not use this provider for

@@ -10,6 +10,7 @@
 //! | [`config`] | what is configured for an issuer |
 //! | [`token`] | the parts of a token, and the errors |
 //! | [`claims`] | audience, time, principal and groups |
+//! | [`scope`] | the record keys that the claims allow |
 //! | [`keys`] | a JWKS, and which of its keys may have signed a token |
 //! | [`cache`] | tokens whose signature was checked |
 //! | [`fetch`] | discovery and the JWKS over HTTP |
@@ -23,6 +24,7 @@ mod fetch;
 mod file;
 mod keys;
 mod refresh;
+mod scope;
 mod token;
 
 use std::num::NonZero;
@@ -42,6 +44,7 @@ use fetch::Fetcher;
 pub use file::IssuerFile;
 use keys::{Digest, KeySet};
 use refresh::Refresher;
+pub use scope::ScopeTemplate;
 use tidegate_model::tasks::run_blocking;
 pub use token::JwtError;
 use token::Signed;

@@ -72,6 +72,12 @@ pub(crate) struct TokenArguments {
     /// Allow --action on the cluster
     #[arg(long)]
     cluster: bool,
+    /// Allow only requests that name this record key; can be repeated
+    #[arg(long = "key", value_name = "KEY", requires = "actions")]
+    keys: Vec<String>,
+    /// Allow only requests that name a record key with this prefix; can be repeated
+    #[arg(long = "key-prefix", value_name = "PREFIX", requires = "actions")]
+    key_prefixes: Vec<String>,
     /// Allow writing only records with this key. End the key with * to match a prefix
     #[arg(long, value_name = "KEY", requires = "actions")]
     write_key: Option<String>,
@@ -112,7 +118,8 @@ impl TokenArguments {
             (false, false) => {
                 let Self { actions, cluster, filter, .. } = self;
                 let scope = Scope { actions: actions.clone(), topics, groups, transactional_ids, ..Scope::default() };
-                Some(Scope { cluster: *cluster, writes: self.write_rule(), filter: filter.clone(), ..scope })
+                let keys = Some(patterns(&self.keys, &self.key_prefixes)).filter(|keys| !keys.is_empty());
+                Some(Scope { cluster: *cluster, keys, writes: self.write_rule(), filter: filter.clone(), ..scope })
             }
             (true, false) => {
                 return Err(Failure::Usage(

@@ -89,7 +89,8 @@ pub(super) fn scope_text(scope: &Scope) -> String {
         format!("; writes {}", listed(key.map(|key| format!("key {key}")).into_iter().chain(headers)))
     });
     let filter = scope.filter.iter().map(|filter| format!("; reads {}", safe(filter)));
-    writes.chain(filter).fold(permissions, |text, rule| text + &rule)
+    let keys = scope.keys.iter().map(|keys| format!("; only {}", listed(keys.iter().map(|key| text("key", key)))));
+    keys.chain(writes).chain(filter).fold(permissions, |text, rule| text + &rule)
 }
 
 /// Joins `texts` with commas. Returns `-` for an empty list.

@@ -56,6 +56,10 @@ pub struct Scope {
     /// The token can read only records for which this CEL expression is true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub filter: Option<String>,
+    /// The only record keys that the token may read and write; `None` for all. With `keys`, the token is refused
+    /// wherever a request names no key, and it needs the action `delete` to write a tombstone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<Vec<NamePattern>>,
 }
 
 /// Requirements on the key and headers of every record written with a token.
@@ -227,6 +231,18 @@ impl Client {
         self.send(&Call::new(Method::POST, ["security", "tickets"]).json(&json!({"path": path, "reusable": true}))?)
             .await?
             .json()
+    }
+
+    /// Creates a ticket that reads one key, for a path such as `/v1/topics/chats/keys/42/records` or
+    /// `/v1/topics/chats/stream?key=42`. The cluster does not store the ticket, which can be used any number of times
+    /// until `expires_in_ms` have passed, or until the client's token expires or is revoked.
+    ///
+    /// # Errors
+    /// Fails with `validation-failed` for another path, or if the client's credential is not a token or an API key. The
+    /// common request errors also apply.
+    pub async fn create_signed_ticket(&self, path: &str, expires_in_ms: u64) -> Result<Ticket, Error> {
+        let body = json!({"path": path, "signed": true, "expires_in_ms": expires_in_ms});
+        self.send(&Call::new(Method::POST, ["security", "tickets"]).json(&body)?).await?.json()
     }
 
     /// Creates a browser session (a token in a cookie) for the caller. It lasts up to 12 hours.

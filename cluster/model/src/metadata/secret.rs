@@ -57,6 +57,13 @@ impl ClusterSecret {
         hash.as_ref().first_chunk().copied().unwrap_or_default()
     }
 
+    /// The key with which tickets are signed. Its label is not valid UTF-8, because [`ClusterSecret::salt_of`] reveals
+    /// a part of the HMAC of any text that a client chooses.
+    pub fn ticket_key(&self) -> hmac::Key {
+        let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), b"\xff signed tickets");
+        hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref())
+    }
+
     /// The seed for hashing a request's content. The hash tells a retry from a different request with the same
     /// idempotency key.
     pub fn content_seed(&self) -> u64 {

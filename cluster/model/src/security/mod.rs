@@ -7,6 +7,7 @@
 //! | [`acl_index`] | all ACLs, and those that match a resource |
 //! | [`scope`] | the part of a principal's permissions that a token has |
 //! | [`token`] | API keys, tokens and tickets, and their secrets |
+//! | [`signed_ticket`] | tickets that are verified by their signature, and not stored |
 //! | [`password`] | stored passwords |
 //! | [`logins`] | the limits on guessing passwords |
 //! | [`password_checks`] | the thread that hashes passwords, and its fair queue |
@@ -36,6 +37,7 @@ pub mod principal;
 pub mod quota;
 pub mod revision;
 pub mod scope;
+pub mod signed_ticket;
 pub mod token;
 
 pub use accounts::{AccountChange, AccountRejection, Accounts};
@@ -50,6 +52,7 @@ pub use outbox::{AuditEvent, AuditOutbox};
 pub use quota::{Direction, InFlight, QuotaKind, Rate, RequestKind};
 pub use revision::Revision;
 pub use scope::{NamePattern, Scope, WriteRule};
+pub use signed_ticket::SignedTicket;
 pub use token::{Token, TokenId, TokenKind, TokenSecret};
 
 #[cfg(test)]

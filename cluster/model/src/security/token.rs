@@ -11,7 +11,7 @@ use super::principal::Principal;
 use super::quota::Rate;
 use super::scope::{Scope, WriteRule};
 
-const PREFIX: &str = "tg_";
+pub(super) const PREFIX: &str = "tg_";
 const TIME_DIGITS: usize = 8;
 const RANDOM_BYTES: usize = 24;
 /// An expired token is kept for this long, so that a client that presents it gets an error about the expiry.

@@ -204,9 +204,8 @@ impl Gateway {
         query: Option<OffsetQuery>,
     ) -> Result<OffsetLookup, Error> {
         self.authorize(Operation::Describe, Resource::topic(topic.name.as_str()))?;
-        if matches!(query, Some(OffsetQuery::Timestamp(_) | OffsetQuery::MaxTimestamp)) && self.read_filter().is_some()
-        {
-            self.refuse_record_rules("look up timestamps, because its filter may hide the record")?;
+        if matches!(query, Some(OffsetQuery::Timestamp(_) | OffsetQuery::MaxTimestamp)) && self.has_hidden_records() {
+            self.refuse_record_rules("look up timestamps, because its scope may hide the record")?;
         }
         let partition = self.open(topic, partition).await?;
         answer(&partition, query).await.map_err(|error| self.broker.fetch_context().explain(&partition, error))

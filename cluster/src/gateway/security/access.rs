@@ -27,7 +27,7 @@ use crate::gateway::topics::violation;
 /// have reached this node's metadata yet. The value includes a margin for clock skew.
 const NEW_TOKEN_SECONDS: u64 = 10;
 /// How long a request waits for a newly created token to reach this node's metadata.
-const NEW_TOKEN_WAIT: Duration = Duration::from_secs(1);
+pub(super) const NEW_TOKEN_WAIT: Duration = Duration::from_secs(1);
 /// The wall clock can jump, so a wait for a credential's expiry checks the clock again at this interval.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 

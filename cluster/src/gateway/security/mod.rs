@@ -7,4 +7,5 @@ mod audit_outbox;
 mod keys;
 mod record_rules;
 pub(super) mod revocation;
+mod signed_tickets;
 pub(super) mod usage;

@@ -31,6 +31,12 @@ impl Gateway {
         self.bound_identity()?.scope.as_ref()?.filter.clone()
     }
 
+    /// Whether `scope.filter` or `scope.keys` hides some records from the caller.
+    pub(in crate::gateway) fn has_hidden_records(&self) -> bool {
+        let hides = |scope: &Scope| scope.filter.is_some() || scope.keys.is_some();
+        self.bound_identity().is_some_and(|identity| identity.scope.as_ref().is_some_and(hides))
+    }
+
     /// Rejects a token with `scope.writes`, `scope.filter` or `scope.keys`, for an operation that cannot enforce these
     /// per-record rules. `what` names the operation in the error.
     ///

@@ -10,9 +10,10 @@ use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use tidegate_api::auth::audit::{CreatedToken, NothingChanged};
 use tidegate_api::auth::credential::{HttpCredential, cookie};
+use tidegate_api::auth::signed_target::signed_target;
 use tidegate_api::error::ApiError;
 use tidegate_api::request::paging::{end_page, read_limit, wrong_page_token};
-use tidegate_api::request::{Json, NoParameters, Query, TokenPath};
+use tidegate_api::request::{Json, NoParameters, Query, TokenPath, require_range};
 use tidegate_api::response::json::JsonBody;
 use tidegate_api::state::ApiState;
 use tidegate_cluster::{Error, NewToken};
@@ -176,13 +177,21 @@ async fn revoke_token(
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"path": "/v1/topics/flights/stream"}))]
 struct CreateTicket {
-    /// The URL path for which the ticket is valid, as the node receives it and without a query string.
+    /// The URL path for which the ticket is valid, as the node receives it and without a query string. A signed
+    /// ticket's path can have the query parameters `key` and `key_encoding`.
     #[schema(max_length = 1024, pattern = "^/[!-~]*$")]
     path: String,
     /// Whether the ticket can be used any number of times until the caller's credential expires. An `EventSource` needs
     /// this to reconnect. The path must start with `/v1/topics/`, and the credential must have an expiry time.
     #[serde(default)]
     reusable: bool,
+    /// Whether the ticket is signed instead of stored. It can then be used any number of times to read one key, at
+    /// `…/keys/{key}`, `…/keys/{key}/records` or `…/stream?key=…`. The credential must be a token or an API key.
+    #[serde(default)]
+    signed: bool,
+    /// The lifetime of a signed ticket in ms; by default 10 minutes. The ticket never outlives its credential.
+    #[schema(nullable = false, minimum = 1, maximum = 2_592_000_000_i64)]
+    expires_in_ms: Option<u64>,
 }
 
 /// A credential that can be put in the URL of a GET request to one path.
@@ -204,6 +213,9 @@ struct Ticket {
 ///
 /// A `reusable` ticket works until the caller's credential expires or is revoked. It can be listed and revoked like a
 /// token.
+///
+/// A `signed` ticket reads one key until it expires or the caller's token is revoked. It is stored nowhere, so it is
+/// cheap to create, but it cannot be listed or revoked by itself.
 #[utoipa::path(
     post, path = "/v1/security/tickets", operation_id = "createTicket", tag = "security", request_body = CreateTicket,
     responses((status = 201, description = "The ticket", body = Ticket))
@@ -214,10 +226,10 @@ async fn create_ticket(
     _: Query<NoParameters>,
     body: Json<CreateTicket>,
 ) -> Result<Response, ApiError> {
-    let path = body.value.path;
+    let CreateTicket { path, reusable, signed, expires_in_ms } = body.value;
     if !path.starts_with('/')
         || path.len() > TICKET_PATH_BYTES_MAX
-        || !path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'?')
+        || !path.bytes().all(|byte| byte.is_ascii_graphic() && (signed || byte != b'?'))
     {
         return Err(ApiError::invalid(
             "/path",
@@ -225,8 +237,18 @@ async fn create_ticket(
             "a path must start with '/', and have at most 1024 visible ASCII characters and no query",
         ));
     }
+    if signed {
+        let ticket = JsonBody(sign_ticket(&state, &path, expires_in_ms.unwrap_or(LIFETIME_DEFAULT_MS))?);
+        let unchanged = Extension(NothingChanged);
+        return Ok(
+            (StatusCode::CREATED, body.ignored, unchanged, [(CACHE_CONTROL, "no-store")], ticket).into_response()
+        );
+    }
+    if expires_in_ms.is_some() {
+        return Err(ApiError::invalid("/expires_in_ms", "not-allowed", "only a signed ticket can have expires_in_ms"));
+    }
     // A reusable ticket for `/v1/ws` would grant all of the caller's permissions.
-    if body.value.reusable && !path.starts_with("/v1/topics/") {
+    if reusable && !path.starts_with("/v1/topics/") {
         return Err(ApiError::invalid(
             "/path",
             "path",
@@ -236,7 +258,7 @@ async fn create_ticket(
 
     let gateway = state.gateway()?;
     let mut created = None;
-    let (end, secret) = if body.value.reusable {
+    let (end, secret) = if reusable {
         let ticket = gateway.create_reusable_ticket(path, presented_token(&state, &headers)).await?;
         created = ticket.is_new.then(|| Extension(CreatedToken(ticket.secret.id())));
         (ticket.expires_at, ticket.secret)
@@ -248,6 +270,18 @@ async fn create_ticket(
     let ticket = Ticket { ticket: secret.reveal().to_owned(), expires_at: end.millis() };
     Ok((StatusCode::CREATED, body.ignored, created, unchanged, [(CACHE_CONTROL, "no-store")], JsonBody(ticket))
         .into_response())
+}
+
+fn sign_ticket(state: &ApiState, url: &str, lifetime_ms: u64) -> Result<Ticket, ApiError> {
+    require_range("/expires_in_ms", lifetime_ms, 1, LIFETIME_MAX_MS)?;
+    let (path, query) = url.split_once('?').unwrap_or((url, ""));
+    let Some(target) = signed_target(path, query) else {
+        let detail = "a signed ticket requires the path /v1/topics/TOPIC/keys/KEY, /v1/topics/TOPIC/keys/KEY/records \
+                      or /v1/topics/TOPIC/stream?key=KEY";
+        return Err(ApiError::invalid("/path", "path", detail));
+    };
+    let ticket = state.gateway()?.sign_ticket(&target, Duration::from_millis(lifetime_ms))?;
+    Ok(Ticket { ticket: ticket.reveal(), expires_at: ticket.expires_at.millis() })
 }
 
 fn presented_token(state: &ApiState, headers: &HeaderMap) -> Option<TokenSecret> {

@@ -40,6 +40,7 @@ fn config() -> IssuerConfig {
         principal_claim: "sub".to_owned(),
         groups_claim: Some("groups".to_owned()),
         prefix: "corp/".to_owned(),
+        scope: None,
         clock_skew: Duration::from_secs(60),
         console_client_id: None,
         console_scope: "openid".to_owned(),

@@ -77,6 +77,32 @@ fn claims_are_found() {
     }
 }
 
+/// A claim's values become keys and prefixes. A value that could reach another user's keys is rejected.
+#[test]
+fn claims_give_the_scope() {
+    let templates = ["user/{sub}", "user/{sub}/*", "room/{app.rooms}:*", "mail/{email}"].map(str::to_owned);
+    let config = IssuerConfig { scope: ScopeTemplate::parse(&templates, &["read".to_owned()]).unwrap(), ..config() };
+    let rooms = |rooms: Value| json!({"app": {"rooms": rooms}});
+    let own = r#"[Name("user/alice"), Prefix("user/alice/"), Name("mail/a@b")]"#;
+    for (changes, expected) in [
+        (json!({}), own),
+        (rooms(json!(["b", "a", "b"])), r#"/"), Prefix("room/a:"), Prefix("room/b:"), Name"#),
+        (rooms(json!("*")), r#"Prefix("room/*:")"#),
+        (rooms(json!(["a:b"])), "separator"),
+        (json!({"sub": "alice/x"}), "separator"),
+        (rooms(json!([""])), "not a valid name"),
+        (rooms(json!([1])), "not a valid name"),
+        (rooms(json!(vec!["a"; 256])), "more than 256 keys"),
+        (rooms(Value::Null), "lacks a claim"),
+        (json!({"app": null}), "lacks a claim"),
+        (json!({"email_verified": false}), "not verified"),
+    ] {
+        let payload = changed(claims(&json!({"app": {"rooms": []}, "email": "a@b"})), &changes);
+        let found = format!("{:?}", Claims::of(&payload, &config).map(|claims| claims.caller.scope.unwrap().keys));
+        assert!(found.contains(expected), "{changes}: {found}");
+    }
+}
+
 /// Only a published key with an allowed algorithm counts.
 #[tokio::test]
 async fn headers_and_signatures_decide() {
