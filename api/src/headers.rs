@@ -19,6 +19,14 @@ pub(crate) const PRODUCER_EPOCH: HeaderName = HeaderName::from_static("producer-
 pub(crate) const PRODUCER_EXPECTED_SEQ: HeaderName = HeaderName::from_static("producer-expected-seq");
 /// In a `sequence-gap` error, the producer sequence that the client sent.
 pub(crate) const PRODUCER_RECEIVED_SEQ: HeaderName = HeaderName::from_static("producer-received-seq");
+/// The `Route` header. With `direct`, a node that does not lead the partition rejects the request instead of
+/// forwarding it.
+pub(crate) const ROUTE: HeaderName = HeaderName::from_static("route");
+
+/// Whether a request has `Route: direct`.
+pub(crate) fn is_direct(headers: &HeaderMap) -> bool {
+    headers.get(ROUTE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"direct"))
+}
 
 /// Whether `headers` contains any of `names`. This scans the headers once instead of looking up each name, because
 /// every lookup has to hash the name. The scan is cheaper for headers that are usually absent.

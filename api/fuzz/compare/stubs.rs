@@ -18,6 +18,23 @@ pub mod record {
 
 pub type PartitionIndex = std::cell::Cell<u32>;
 
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Offset(i64);
+
+impl Offset {
+    pub fn from_i64(offset: i64) -> Option<Self> {
+        Some(Self(offset))
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Timing {
+    pub delay_ms: Option<i64>,
+    pub deliver_at: Option<i64>,
+    pub ttl_ms: Option<i64>,
+    pub priority: Option<i64>,
+}
+
 pub struct NewRecord<'a> {
     pub partition: Option<PartitionIndex>,
     pub key: Option<&'a [u8]>,

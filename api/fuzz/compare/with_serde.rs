@@ -39,6 +39,7 @@ struct Record<'a> {
     headers: Option<Vec<Header<'a>>>,
     timestamp: Option<i64>,
     partition: Option<u32>,
+    expected_key_end: Option<u64>,
 }
 
 /// Deserializing this type parses one record and then discards it. The type is zero-sized, so a `Vec<Pushed>` allocates

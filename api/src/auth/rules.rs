@@ -71,6 +71,8 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
         None,
         "fetchRecords fetchValue fetchBatches fetchPartitions followTopic searchTopic exportCsv exportNdjson",
     ),
+    (topic(Operation::Read), None, "fetchKeyValue fetchKeyRecords listKeys"),
+    (topic(Operation::Write), None, "deleteKey"),
     (topic(Operation::Write), None, "executeTransaction beginTransaction writeTransactionStep"),
     (Need::Authenticated, None, "commitTransaction getTransaction listTransactions"),
     (Need::Authenticated, CHANGE, "abortTransaction"),

@@ -24,7 +24,7 @@ const EXPOSED_HEADERS: &str = "next-offset, high-watermark, last-stable-offset, 
     ratelimit-policy, producer-duplicate, producer-epoch, producer-expected-seq, producer-next-seq, producer-received-seq, \
     idempotency-replayed, idempotency-window, record-key, record-key-base64, record-key-omitted, \
     record-timestamp, record-tombstone, record-event-omitted, \
-    receipt, delivery, record-id, record-topic, record-partition, record-offset, \
+    receipt, delivery, record-id, record-topic, record-partition, record-offset, key-end, \
     preference-applied, metadata-version, request-id, ce-id, ce-source, ce-specversion, ce-type, ce-time, ce-subject, ce-dataschema";
 const MAX_AGE_SECONDS: &str = "7200";
 

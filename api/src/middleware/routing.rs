@@ -6,15 +6,12 @@ use tidegate_cluster::Gateway;
 use tidegate_types::{ErrorCode, PartitionIndex};
 
 use crate::error::ApiError;
-use crate::headers::has_any;
+use crate::headers::{ROUTE, has_any, is_direct};
 use crate::state::ApiState;
 
 /// In a response, the node's metadata version. In a request, the version that the node must reach before it handles the
 /// request.
 const METADATA_VERSION: HeaderName = HeaderName::from_static("metadata-version");
-/// The `Route` header. With `direct`, a node that does not lead the partition rejects the request instead of
-/// forwarding it.
-const ROUTE: HeaderName = HeaderName::from_static("route");
 static ROUTING_HEADERS: [HeaderName; 2] = [METADATA_VERSION, ROUTE];
 
 /// The preconditions set by `Metadata-Version` and `Route`.
@@ -44,10 +41,9 @@ impl RoutingHeaders {
         let version = headers.get(METADATA_VERSION).map(|value| value.to_str().ok().and_then(|text| text.parse().ok()));
         let version = version
             .map(|read| read.ok_or_else(|| ApiError::malformed_header("Metadata-Version", "it is not a number")));
-        let is_direct = headers.get(ROUTE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"direct"));
         let routing = Self {
             version: version.transpose()?,
-            led: is_direct.then(|| partition_in_path(request.uri().path(), template?)).flatten(),
+            led: is_direct(headers).then(|| partition_in_path(request.uri().path(), template?)).flatten(),
         };
         Ok((routing.version.is_some() || routing.led.is_some()).then_some(routing))
     }

@@ -100,6 +100,7 @@ const PATHS: &[(ErrorCode, &str, &str, &str)] = &[
         "GET /v1/topics/{topic}/partitions/0/offsets returns a partition's offsets",
     ),
     (NoPath, ANY, "/v1/topics/{topic}/config", "GET /v1/topics/{topic} shows it, PATCH /v1/topics/{topic} changes it"),
+    (NoPath, ANY, "/v1/topics/{topic}/keys/**", "a key is one path segment, so write each slash in it as %2F"),
     (NoPath, "GET", "/v1/topics/{topic}/{other}", "GET /v1/topics/{topic}/partitions/0/records?offset=0 reads records"),
     (NoPath, "POST", "/v1/topics/{topic}/{other}", "POST /v1/topics/{topic}/records writes records"),
     (NoPath, ANY, "/v1/topic/**", "the paths of topics begin with /v1/topics"),

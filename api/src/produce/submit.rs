@@ -75,6 +75,15 @@ pub(crate) fn read_condition(expected: Option<u64>, acks: Acks, place: char) -> 
     Offset::new(expected).map(Some).ok_or_else(|| invalid("out-of-range", "offsets must be below 2^53"))
 }
 
+/// Validates the query parameter `expected_key_end`.
+///
+/// # Errors
+/// 422 `validation-failed` if the value is not a valid offset.
+pub(crate) fn read_key_condition(expected: Option<u64>) -> Result<Option<Offset>, ApiError> {
+    require_range("?expected_key_end", expected.unwrap_or(0), 0, Offset::MAX.get())?;
+    Ok(expected.and_then(Offset::new))
+}
+
 /// Reads `{"records":[…]}` and submits its records.
 pub(crate) fn submit_json(
     gateway: &Gateway,
@@ -108,7 +117,12 @@ pub(crate) fn submit_json(
 #[inline]
 pub(super) fn push_record(produce: &mut Produce<'_>, record: &JsonRecord<'_>) -> Result<(), InputError> {
     match record.as_new(&record.headers()) {
-        Ok(new) => produce.push_scheduled(&new, record.timing)?,
+        Ok(new) => {
+            if let Some(expected) = record.expected_key_end {
+                produce.expect_key_end(new.key, expected)?;
+            }
+            produce.push_scheduled(&new, record.timing)?;
+        }
         Err(error) => produce.reject(error),
     }
     Ok(())

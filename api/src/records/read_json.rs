@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 use tidegate_cluster::{NewRecord, RecordError, RecordField, RecordRule, Timing};
 use tidegate_types::record::Header;
-use tidegate_types::{Encoding, PartitionIndex};
+use tidegate_types::{Encoding, Offset, PartitionIndex};
 
 use super::json_scanner::{ScanError, Scanner};
 use super::read_error::{ReadError, UnknownFields};
@@ -26,6 +26,7 @@ pub(crate) const FIELDS: &[&str] = &[
     "deliver_at",
     "ttl_ms",
     "priority",
+    "expected_key_end",
 ];
 const HEADER_FIELDS: &[&str] = &["name", "value", "base64"];
 const ENVELOPE_FIELDS: &[&str] = &["records"];
@@ -35,6 +36,7 @@ const ENVELOPE_FIELDS: &[&str] = &["records"];
 const HEADERS_READ_MAX: usize = 10_000;
 const STRING_EXPECTED: &str = "a string is expected here";
 const MILLIS_EXPECTED: &str = "a whole number of milliseconds is expected here";
+const OFFSET_EXPECTED: &str = "an offset from 0 to 2^53 - 1 is expected here";
 pub(super) const FIELD_REPEATED: &str = "the field appears twice";
 
 /// A record header as parsed from JSON.
@@ -59,6 +61,7 @@ pub(crate) struct JsonRecord<'a> {
     pub(crate) timestamp: Option<i64>,
     pub(crate) partition: Option<u32>,
     pub(crate) timing: Timing,
+    pub(crate) expected_key_end: Option<Offset>,
 }
 
 /// Reads a field into `slot`. A repeated field is an error, because JSON parsers disagree on which of the values to
@@ -120,6 +123,10 @@ impl<'a> JsonRecord<'a> {
                 once(&mut self.timing.priority, at, || scanner.integer("a number from 0 to 9 is expected here"))
             }
             "partition" => once(&mut self.partition, at, || scanner.unsigned("a partition's number is expected here")),
+            "expected_key_end" => once(&mut self.expected_key_end, at, || {
+                Offset::from_i64(scanner.integer(OFFSET_EXPECTED)?)
+                    .ok_or(ScanError::Malformed { at, reason: OFFSET_EXPECTED })
+            }),
             "headers" if self.headers.is_some() => Err(ScanError::Malformed { at, reason: FIELD_REPEATED }),
             "headers" => {
                 let before = unknown.count();
@@ -374,6 +381,8 @@ mod tests {
             (r#"{"records":[{"timestamp":1.5}]}"#, "/records/0/timestamp"),
             (r#"{"records":[{"partition":"0"}]}"#, "/records/0/partition"),
             (r#"{"records":[{"partition":-1}]}"#, "/records/0/partition"),
+            (r#"{"records":[{"expected_key_end":-1}]}"#, "/records/0/expected_key_end"),
+            (r#"{"records":[{"expected_key_end":9007199254740992}]}"#, "/records/0/expected_key_end"),
             (r#"{"records":[{"headers":{}}]}"#, "/records/0/headers"),
             (r#"{"records":[{"headers":[],"headers":[]}]}"#, "/records/0/headers"),
             (r#"{"records":[{},{"headers":[{"name":"x"},{"name":7}]}]}"#, "/records/1/headers/1/name"),

@@ -84,6 +84,12 @@ pub(crate) struct ProduceRecord {
     /// is 4. It is stored as the header `tg-priority`.
     #[schema(nullable = false, minimum = 0, maximum = 9)]
     priority: Option<i64>,
+    /// Makes the request conditional on the `key_end` of this record's key: the offset after the key's last record, or
+    /// 0 if the key has no record or was deleted. If a key has another end before the request, nothing is written and
+    /// the response is 409 `key-changed`. The topic needs `key.index`. A request can have at most 1,000 conditions.
+    /// Outside a transaction, all its records must go to one partition. `produceStream` rejects this field.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    expected_key_end: Option<u64>,
 }
 
 /// Records of one partition, and the offset for the next request.

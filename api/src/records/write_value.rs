@@ -124,6 +124,7 @@ fn is_shown(content_type: &HeaderValue) -> bool {
 /// A record that was looked up by offset, with the fields needed to return its value as an HTTP body.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FoundRecord {
+    pub(crate) offset: Offset,
     /// The record's timestamp, in ms since 1970-01-01 UTC.
     timestamp: i64,
     encoding: Encoding,
@@ -161,6 +162,7 @@ impl From<&Record<'_>> for FoundRecord {
         // If a structured event also has attribute headers, some readers mistake it for the data of another event.
         let is_structured = content_type.is_some_and(is_structured);
         Self {
+            offset: record.offset,
             timestamp: record.timestamp.millis(),
             encoding: record.encoding,
             key: record.key.map(<[u8]>::to_vec),
@@ -190,10 +192,35 @@ pub(crate) fn find(
         }
         if batch.header.last_offset() >= offset {
             let is_wanted = |record: &Record<'_>| {
+                if record.offset != offset {
+                    return Ok(false);
+                }
                 filter.map_or(Ok(true), |it| it.matches(partition, record, &mut FilterCounts::default()))
             };
-            return find_in(&batch, offset, is_wanted, admission)
+            return find_in(&batch, is_wanted, admission)
                 .map_err(|error| error.into_problem(partition, batch.header.first_offset()));
+        }
+    }
+    Ok(None)
+}
+
+/// Finds the first record at or after `start`, as [`find`] does for an exact offset.
+///
+/// # Errors
+/// As [`find`].
+pub(crate) fn find_from(
+    batches: &Bytes,
+    partition: PartitionIndex,
+    start: Offset,
+    admission: &Limit,
+) -> Result<Option<(FoundRecord, Permit)>, ApiError> {
+    for batch in StoredBatches::new(batches.clone()) {
+        let found = batch
+            .map_err(DecompressError::from)
+            .and_then(|batch| find_in(&batch, |record| Ok(record.offset >= start), admission))
+            .map_err(|error| error.into_problem(partition, start))?;
+        if found.is_some() {
+            return Ok(found);
         }
     }
     Ok(None)
@@ -201,7 +228,6 @@ pub(crate) fn find(
 
 fn find_in(
     batch: &StoredBatch,
-    offset: Offset,
     is_wanted: impl Fn(&Record<'_>) -> Result<bool, TooExpensive>,
     admission: &Limit,
 ) -> Result<Option<(FoundRecord, Permit)>, DecompressError> {
@@ -211,7 +237,7 @@ fn find_in(
     }
     for record in &records {
         let record = record?;
-        if record.offset == offset && is_wanted(&record)? {
+        if is_wanted(&record)? {
             let bytes = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
             let permit = admission.admit(bytes)?;
             return Ok(Some((FoundRecord::from(&record), permit)));
@@ -245,6 +271,7 @@ mod tests {
 
     fn found(encoding: Encoding, content_type: Option<&[u8]>, key: Option<&[u8]>) -> FoundRecord {
         FoundRecord {
+            offset: Offset::ZERO,
             timestamp: 7,
             encoding,
             key: key.map(<[u8]>::to_vec),

@@ -10,6 +10,7 @@
 mod body;
 mod decode;
 mod json;
+mod key;
 mod lines;
 mod negotiation;
 pub mod paging;
@@ -22,6 +23,7 @@ mod upload;
 pub use body::read_body;
 pub use decode::ContentCoding;
 pub use json::{Handling, IgnoredFields, Json, OptionalJson, Unaudited, parse_json, parse_json_as};
+pub(crate) use key::{KeyEncoding, KeyPath};
 pub use lines::{BodyLines, Lines, SplitRule};
 pub(crate) use negotiation::accepted_coding;
 pub use negotiation::{accepts_coding, content_type, etag_matches, is_json, is_json_lines, require_json};

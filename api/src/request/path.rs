@@ -402,7 +402,10 @@ fn param<'a>(params: &'a RawPathParams, name: &str) -> &'a str {
 }
 
 fn topic(params: &RawPathParams) -> Result<TopicName, ApiError> {
-    let name = param(params, "topic");
+    read_topic_name(param(params, "topic"))
+}
+
+pub(super) fn read_topic_name(name: &str) -> Result<TopicName, ApiError> {
     TopicName::new(name)
         .map_err(|why| ApiError::new(ErrorCode::TopicNotFound, format!("no topic can have that name: {why}")))
 }

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `produce` | writing records |
 //! | `read` | fetching, following, searching and exporting records; the handshake of the WebSocket |
+//! | `keys` | reading, listing and deleting the keys of an indexed topic |
 //! | `groups` | the members of consumer groups |
 //! | [`work`] | the workers of queues |
 //! | `transactions` | writing and ending transactions |
@@ -13,6 +14,7 @@
 
 mod groups;
 pub(crate) mod health;
+mod keys;
 mod produce;
 mod read;
 pub(crate) mod shortcut;
@@ -29,6 +31,7 @@ pub fn router() -> OpenApiRouter<ApiState> {
         .merge(health::router())
         .merge(produce::router())
         .merge(read::router())
+        .merge(keys::router())
         .merge(groups::router())
         .merge(work::router())
         .merge(transactions::router())

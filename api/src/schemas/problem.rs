@@ -88,6 +88,12 @@ pub struct Problem {
     /// The offset after the last record, ignoring transaction markers and aborted records (`offset-mismatch`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     records_end: Option<u64>,
+    /// The `expected_key_end` of the request (`key-changed`).
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    expected_key_end: Option<u64>,
+    /// The offset after the key's last record, or 0 if the key has no record or was deleted (`key-changed`).
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    key_end: Option<u64>,
     /// A more specific cause, whose values depend on the error code.
     ///
     /// - `offset-out-of-range`: `trimmed` (below the log start offset) or `future` (beyond the end). A fetch from a

@@ -27,8 +27,18 @@ const PUBLIC: [&str; 4] = ["getLiveness", "getOpenApi", "getReadiness", "getSign
 const FOR_EVERY_USER: &str = "getLimits listNodes getNode listTopics listTopicStats kafkaRestListTopics listGroups listGroupStats \
                               getCaller createToken listTokens revokeToken createTicket createSession deleteSession \
                               listQueues listTransactions getTransaction commitTransaction abortTransaction";
-/// Operations that cannot succeed on a lone node. Their problem comes after the check of the permission.
-const REFUSED_LATER: [&str; 4] = ["addNode", "removeNode", "replaceNode", "revokeToken"];
+/// Operations that cannot succeed on a lone node, or on a topic without a key index. Their problem comes after the
+/// check of the permission.
+const REFUSED_LATER: [&str; 8] = [
+    "addNode",
+    "removeNode",
+    "replaceNode",
+    "revokeToken",
+    "fetchKeyValue",
+    "fetchKeyRecords",
+    "listKeys",
+    "deleteKey",
+];
 const PUSHES: &str = "--set=push.allowed.networks=127.0.0.1/32";
 pub(super) const BATCH: &[u8] = include_bytes!("../../fixtures/produce-frames/java_4.4.0_plain.batches");
 
@@ -243,6 +253,7 @@ fn target(id: &str, template: &str, [topic, group, reassignment, receipt]: [&str
         ("topic", topic),
         ("group queue transactional_id", group),
         ("member", "m"),
+        ("key", "k"),
         ("partition offset step", "0"),
         ("node_id", "1"),
         ("name", "p"),

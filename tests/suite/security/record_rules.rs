@@ -75,6 +75,10 @@ fn each_way_of_reading_has_only_own_records() {
         assert_only_own(&target, &response.text());
         tried.push(operation);
     }
+    for (operation, target) in [("fetchKeyValue", "/ann"), ("fetchKeyRecords", "/ann/records"), ("listKeys", "")] {
+        assert_eq!(ann.call("GET", &format!("{TOPIC}/keys{target}"), &NULL).unwrap().code(), "forbidden");
+        tried.push(operation);
+    }
     let readers = operations_with("Access: `read topic`");
     assert!(readers.len() > 7 && readers.iter().all(|it| tried.contains(&it.as_str())), "{readers:?}");
 

@@ -59,7 +59,7 @@ const HTTP: &[(ScopeRule, &str)] = &[
          getQuorum planUpgrade planReassignment listReassignments getReassignment listUsers getUser \
          listFailedLogins listAcls checkAcl listQuotas listUsage listProducerNames getClusterConfig \
          alterClusterConfig addNode removeNode replaceNode drainNode undrainNode finalizeUpgrade electLeaders \
-         createReassignment cancelReassignment",
+         createReassignment cancelReassignment fetchKeyValue fetchKeyRecords listKeys deleteKey",
     ),
     (
         ScopeRule::Refused,

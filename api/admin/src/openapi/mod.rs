@@ -15,11 +15,12 @@ use utoipa_axum::router::OpenApiRouter;
 #[openapi(
     info(
         title = "Tidegate",
-        description = "A durable event log over plain HTTP. The body of every error response is a problem (RFC 9457). Its `retryable` field says whether the same request can succeed later, and `side_effects` whether the failed request may have changed something.\n\nAny node of a cluster can handle any request. Two request headers apply to all operations. Copy `Metadata-Version` from an earlier response to make the node wait until it has that version of the metadata. With `Route: direct`, a request for one partition gets 421 `not-leader` instead of being forwarded.\n\nA node on loopback needs no credentials by default. On other nodes each operation requires the permission that its description lists after `Access`.",
+        description = "A durable event log over plain HTTP. The body of every error response is a problem (RFC 9457). Its `retryable` field says whether the same request can succeed later, and `side_effects` whether the failed request may have changed something.\n\nAny node of a cluster can handle any request. Two request headers apply to all operations. Copy `Metadata-Version` from an earlier response to make the node wait until it has that version of the metadata. With `Route: direct`, a request for one partition or key gets 421 `not-leader` instead of being forwarded.\n\nA node on loopback needs no credentials by default. On other nodes each operation requires the permission that its description lists after `Access`.",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
     tags(
         (name = "records", description = "Produce and fetch records"),
+        (name = "keys", description = "Read, list and delete the keys of a topic that has a key index"),
         (name = "topics", description = "Create, change, list and delete topics"),
         (name = "groups", description = "Consumer groups: clients share the partitions of topics, and the group stores their offsets"),
         (name = "queues", description = "Queues: each record goes to one of many workers, with retries, delays and dead letters"),

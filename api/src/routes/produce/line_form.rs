@@ -40,6 +40,11 @@ impl LineForm {
         let rejected = match self {
             Self::Record(unknown) => {
                 let record = JsonRecord::read_whole(&mut scanner, unknown).map_err(unreadable)?;
+                if record.expected_key_end.is_some() {
+                    let detail = "expected_key_end cannot be used in a stream, because a stream is written in \
+                                  pieces; send conditional records in a request with a JSON body";
+                    return Err(ApiError::invalid("/expected_key_end", "not-in-stream", detail));
+                }
                 match record.as_new(&record.headers()) {
                     Ok(new) => return produce.push_scheduled(&new, record.timing).map_err(refused),
                     Err(error) => error,

@@ -10,6 +10,7 @@ use axum::response::Response;
 use serde::Deserialize;
 use serde_json::json;
 use tidegate_cluster::{Gateway, PendingProduce, ProduceOptions, ProduceResponse as Produced, Timing, Topic, Work};
+use tidegate_types::Offset;
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -19,7 +20,7 @@ use crate::error::ApiError;
 use crate::produce::idempotency_headers::{KeyHeader, RequestTarget, read_identity};
 use crate::produce::problem::{Form, produce_problem};
 use crate::produce::response::{ProduceResponse, respond};
-use crate::produce::submit::{AckOptions, AcksName, read_condition, utf8};
+use crate::produce::submit::{AckOptions, AcksName, read_condition, read_key_condition, utf8};
 use crate::records::cloud_events::Batch;
 use crate::records::kept_headers::KeptHeaders;
 use crate::records::read_raw::{RawRecord, RawValue};
@@ -57,6 +58,11 @@ pub(crate) struct ProduceRawQuery {
     /// name a partition.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     pub(super) expected_offset: Option<u64>,
+    /// Makes the write conditional on the `key_end` of the record's key: the offset after the key's last record, or 0
+    /// if the key has no record or was deleted. If the key has another end, nothing is written and the response is 409
+    /// `key-changed`. The topic needs `key.index`.
+    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    pub(super) expected_key_end: Option<u64>,
     /// How long queues wait before delivering the record, in ms; at most the topic config `queue.hold.ms`. It is stored
     /// as the header `tg-deliver-at`. Readers other than queues see the record immediately.
     #[param(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
@@ -72,6 +78,25 @@ pub(crate) struct ProduceRawQuery {
     /// is 4. It is stored as the header `tg-priority`.
     #[param(nullable = false, minimum = 0, maximum = 9)]
     pub(super) priority: Option<i64>,
+}
+
+/// The fields of the record that come from the query.
+#[derive(Debug, Clone, Copy)]
+struct QueryFields {
+    timing: Timing,
+    expected_key_end: Option<Offset>,
+}
+
+impl QueryFields {
+    fn read(query: &ProduceRawQuery, is_batch: bool) -> Result<Self, ApiError> {
+        let ProduceRawQuery { delay_ms, deliver_at, ttl_ms, priority, expected_key_end, .. } = *query;
+        if is_batch && expected_key_end.is_some() {
+            let detail = "expected_key_end cannot be used with a batch of events, because they can have different keys";
+            return Err(ApiError::invalid("?expected_key_end", "not-in-batch", detail));
+        }
+        let timing = Timing { delay_ms, deliver_at, ttl_ms, priority };
+        Ok(Self { timing, expected_key_end: read_key_condition(expected_key_end)? })
+    }
 }
 
 /// Produce the body as one record
@@ -122,10 +147,9 @@ pub(super) async fn produce_body(
     let expected_offset = read_condition(query.expected_offset, waiting.acks, '?')?;
     let identity = read_identity(&headers, RequestTarget::Topic, waiting.acks)?;
     let partition = query.partition;
-    let ProduceRawQuery { delay_ms, deliver_at, ttl_ms, priority, .. } = *query;
-    let timing = Timing { delay_ms, deliver_at, ttl_ms, priority };
     let kept = KeptHeaders::parse(query.keep_headers.as_deref())?;
     let record = RawRecord::read(&headers, partition, &kept)?;
+    let fields = QueryFields::read(query, record.is_batch())?;
     let form = form_of(record.is_batch());
     let reads_events = record.is_event() && prefers_reply(&headers);
     let topic = state.gateway()?.topic(topic)?;
@@ -146,7 +170,7 @@ pub(super) async fn produce_body(
     };
     let options = gateway.route(&topic, options).await?;
     let pending = if work.is_inline() {
-        let pending = submit(gateway, &topic, options, &record, timing, &body, json_depth)?;
+        let pending = submit(gateway, &topic, options, &record, fields, &body, json_depth)?;
         drop(record);
         drop((headers, body));
         pending
@@ -161,7 +185,7 @@ pub(super) async fn produce_body(
                 &topic,
                 options,
                 &RawRecord::read(&headers, partition, &kept)?,
-                timing,
+                fields,
                 &body,
                 json_depth,
             )
@@ -202,7 +226,7 @@ fn submit(
     topic: &Topic,
     options: ProduceOptions,
     record: &RawRecord<'_>,
-    timing: Timing,
+    QueryFields { timing, expected_key_end }: QueryFields,
     body: &[u8],
     json_depth: usize,
 ) -> Result<Option<PendingProduce>, ApiError> {
@@ -218,8 +242,13 @@ fn submit(
         produce.add_content(json!([delay_ms, deliver_at, ttl_ms, priority]).to_string().as_bytes());
     }
     let refused = |error| produce_problem(error, form_of(record.is_batch()));
-    let mut push = |value: &RawValue<'_>| {
-        produce.push_scheduled(&record.as_new(value, &record.headers(value)), timing).map_err(refused)
+    let mut push = |value: &RawValue<'_>| -> Result<(), ApiError> {
+        let headers = record.headers(value);
+        let new = record.as_new(value, &headers);
+        if let Some(expected) = expected_key_end {
+            produce.expect_key_end(new.key, expected).map_err(refused)?;
+        }
+        produce.push_scheduled(&new, timing).map_err(refused)
     };
     if record.is_batch() {
         let mut events = Batch::new(utf8(body)?, json_depth)?;

@@ -2,22 +2,25 @@
 
 use std::sync::Arc;
 
-use tidegate_cluster::{Gateway, LogHandle, OffsetReset, Topic};
+use tidegate_cluster::{Gateway, LogHandle, OffsetReset, ResumedCursor, Topic};
 use tidegate_model::metadata::history::TopicHistory;
-use tidegate_types::{ErrorCode, Offset, PartitionIndex};
+use tidegate_types::{ErrorCode, Key, Offset, PartitionIndex};
 
 use crate::error::ApiError;
 use crate::live::start::read_cursor;
 
 /// Where a fetch starts in a partition when the client passes a cursor, the resume token of a live stream.
-pub(super) struct CursorStart {
+pub(in crate::routes) struct CursorStart {
     log: LogHandle,
     history: Arc<TopicHistory>,
     /// The offset in the cursor.
     requested: Offset,
     /// The offset at which reading actually continues.
-    pub(super) next: Offset,
+    pub(in crate::routes) next: Offset,
     tombstone_horizon: Offset,
+    /// Whether the client reads one key, and that key has a record below `next`. Compaction removes a key's earlier
+    /// records before its tombstone, so the client cannot have missed a tombstone.
+    has_earlier_record: bool,
 }
 
 impl CursorStart {
@@ -32,7 +35,27 @@ impl CursorStart {
         text: &str,
     ) -> Result<Self, ApiError> {
         let resumed = read_cursor(gateway, text, topic).await?;
-        let log = gateway.open_log(topic, partition).await?;
+        Self::in_log(gateway.open_log(topic, partition).await?, topic, &resumed)
+    }
+
+    /// As [`CursorStart::find`], for a fetch of one key's records.
+    ///
+    /// # Errors
+    /// As [`CursorStart::find`].
+    pub(in crate::routes) async fn find_for_key(
+        gateway: &Gateway,
+        topic: &Topic,
+        key: &Key,
+        text: &str,
+    ) -> Result<Self, ApiError> {
+        let resumed = read_cursor(gateway, text, topic).await?;
+        let mut start = Self::in_log(gateway.open_key_log(topic, key).await?, topic, &resumed)?;
+        start.has_earlier_record = start.log.has_key_before(start.next).await?;
+        Ok(start)
+    }
+
+    fn in_log(log: LogHandle, topic: &Topic, resumed: &ResumedCursor) -> Result<Self, ApiError> {
+        let partition = log.id().partition;
         let position = match resumed.cursor.positions.iter().find(|at| at.partition == partition) {
             Some(at) => *at,
             // The partition was added later.
@@ -55,6 +78,7 @@ impl CursorStart {
             requested,
             next,
             tombstone_horizon: position.tombstone_horizon,
+            has_earlier_record: false,
         })
     }
 
@@ -64,7 +88,7 @@ impl CursorStart {
     ///
     /// # Errors
     /// 416 `offset-out-of-range` if records are missing, unless `reset` tells the fetch to continue.
-    pub(super) fn check(&self, reset: OffsetReset, end: Offset) -> Result<(), ApiError> {
+    pub(in crate::routes) fn check(&self, reset: OffsetReset, end: Offset) -> Result<(), ApiError> {
         let hole = self.history.holes(self.log.id().partition, self.next).first().filter(|hole| hole.start < end);
         let (reason, detail) = match hole {
             _ if reset != OffsetReset::Error => return Ok(()),
@@ -72,6 +96,7 @@ impl CursorStart {
             Some(hole) => {
                 ("missing", format!("the backup of the topic lacked the offsets {} up to {}", hole.start, hole.end))
             }
+            None if self.has_earlier_record => return Ok(()),
             None if self.log.tombstone_horizon()? <= self.next.max(self.tombstone_horizon) => return Ok(()),
             None => ("compacted", "tombstones after the cursor were removed by compaction".to_owned()),
         };

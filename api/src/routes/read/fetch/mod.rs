@@ -2,8 +2,8 @@
 //!
 //! Each request carries its own position, so a client can retry if the response is lost.
 
-mod cursor;
-mod page;
+pub(in crate::routes) mod cursor;
+pub(in crate::routes) mod page;
 pub(crate) mod partitions;
 pub(crate) mod query;
 
@@ -44,8 +44,8 @@ const LEADER_EPOCH: HeaderName = HeaderName::from_static("leader-epoch");
 const PREFERRED_REPLICA: HeaderName = HeaderName::from_static("preferred-replica");
 /// Makes caches revalidate on every use. Records below the high watermark do not change, but the topic may be recreated
 /// under the same name.
-const REVALIDATE: HeaderValue = HeaderValue::from_static("private, no-cache");
-const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
+pub(in crate::routes) const REVALIDATE: HeaderValue = HeaderValue::from_static("private, no-cache");
+pub(in crate::routes) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
 pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
@@ -314,7 +314,7 @@ fn stored_bytes(fetched: &Fetched, next: Offset) -> u64 {
 /// Builds the response headers that report the partition's offsets. They include an `ETag` if the topic is not
 /// compacted and the response ends before the partition's last readable record, because the records of such a response
 /// cannot change.
-fn position_headers<T>(topic: &Topic, fetched: &Fetched<T>, next_offset: Offset) -> HeaderMap {
+pub(in crate::routes) fn position_headers<T>(topic: &Topic, fetched: &Fetched<T>, next_offset: Offset) -> HeaderMap {
     // The router and the middleware add their headers to this map.
     let mut headers = HeaderMap::with_capacity(24);
     headers.insert(NEXT_OFFSET, number_value(next_offset.get()));
@@ -340,7 +340,7 @@ fn position_headers<T>(topic: &Topic, fetched: &Fetched<T>, next_offset: Offset)
 /// Builds an `ETag`. It is weak because headers such as the high watermark can differ for the same records. It includes
 /// the leader epoch, because offsets can be reused in another epoch, and `value.encoding`, which changes how records
 /// are represented.
-fn tag(topic: &Topic, epoch: LeaderEpoch, records: &str) -> HeaderValue {
+pub(in crate::routes) fn tag(topic: &Topic, epoch: LeaderEpoch, records: &str) -> HeaderValue {
     let encoding = match topic.config.value_encoding {
         Encoding::Unknown => "",
         Encoding::Json => "-json",
@@ -352,6 +352,6 @@ fn tag(topic: &Topic, epoch: LeaderEpoch, records: &str) -> HeaderValue {
 }
 
 /// Whether the request's `If-None-Match` matches the response's `ETag`, so that 304 can be returned.
-fn is_known(request: &HeaderMap, response: &HeaderMap) -> bool {
+pub(in crate::routes) fn is_known(request: &HeaderMap, response: &HeaderMap) -> bool {
     response.get(ETAG).is_some_and(|tag| etag_matches(request, tag))
 }

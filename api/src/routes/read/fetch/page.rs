@@ -1,30 +1,44 @@
 //! Builds a page of JSON records from the stored batches of one partition.
 
 use tidegate_cluster::{Fetched, Gateway, Limit, Permit};
-use tidegate_types::{Encoding, Offset};
+use tidegate_types::{Encoding, Offset, PartitionIndex};
 
 use crate::error::ApiError;
 use crate::records::json_text::put_integer;
 use crate::records::write_page::{PageLimits, PageWriter};
 
+const BODY_END: &[u8] = b"}\n";
+
 /// The records of one fetch response, serialized as JSON.
 #[derive(Debug)]
-pub(super) struct Page {
+pub(in crate::routes) struct Page {
     /// The body, a [`FetchResponse`](crate::records::schemas::FetchResponse).
-    pub(super) body: Vec<u8>,
+    pub(in crate::routes) body: Vec<u8>,
     /// The number of records.
-    pub(super) records: usize,
+    pub(in crate::routes) records: usize,
     /// The offset at which the next page begins.
-    pub(super) next_offset: Offset,
+    pub(in crate::routes) next_offset: Offset,
     /// The memory reservation for `body`.
-    pub(super) permit: Permit,
+    pub(in crate::routes) permit: Permit,
+}
+
+impl Page {
+    /// Adds the fields that a page of one key's records has in addition.
+    pub(in crate::routes) fn add_key_fields(&mut self, partition: PartitionIndex, key_end: Offset) {
+        self.body.truncate(self.body.len() - BODY_END.len());
+        self.body.extend_from_slice(b",\"partition\":");
+        put_integer(&mut self.body, partition.get());
+        self.body.extend_from_slice(b",\"key_end\":");
+        put_integer(&mut self.body, key_end.get());
+        self.body.extend_from_slice(BODY_END);
+    }
 }
 
 /// Serializes the records in `fetched` as a JSON response, reserving memory from the limit `admission`.
 ///
 /// # Errors
 /// As [`PageWriter::write_partition`].
-pub(super) fn write(
+pub(in crate::routes) fn write(
     fetched: &Fetched,
     encoding: Encoding,
     limits: &PageLimits,
@@ -50,14 +64,14 @@ pub(super) fn write(
     out.extend_from_slice(caught_up);
     out.extend_from_slice(b",\"poll_after_ms\":");
     put_integer(&mut out, poll_after_ms);
-    out.extend_from_slice(b"}\n");
+    out.extend_from_slice(BODY_END);
     Ok(Page { body: out, records, next_offset, permit })
 }
 
 /// How long the client should wait before its next request, in ms. This is 0 unless the node is stopping. A stopping
 /// node answers all waiting requests at once, and returns a delay of up to one second so that the clients do not all
 /// send their next requests at the same moment.
-pub(super) fn poll_after_ms(gateway: &Gateway) -> u32 {
+pub(in crate::routes) fn poll_after_ms(gateway: &Gateway) -> u32 {
     if !gateway.is_draining() {
         return 0;
     }
@@ -68,7 +82,7 @@ pub(super) fn poll_after_ms(gateway: &Gateway) -> u32 {
 mod tests {
     use serde_json::Value;
     use tidegate_cluster::LimitKind;
-    use tidegate_types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicName, TopicPartition};
+    use tidegate_types::{ErrorCode, LeaderEpoch, TopicName, TopicPartition};
 
     use super::*;
     use crate::records::fixtures::{TestRecord, batch, compressed, control, ones, with_gap};

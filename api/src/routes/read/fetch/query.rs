@@ -12,7 +12,7 @@ use crate::error::ApiError;
 use crate::filter::{Filter, with_filter_fields};
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::records::write_page::PageLimits;
-use crate::request::require_range;
+use crate::request::{KeyEncoding, require_range};
 use crate::schemas::offsets::End;
 
 impl From<End> for StartPosition {
@@ -138,6 +138,51 @@ pub(crate) struct FetchBatchesQuery {
     isolation: Option<IsolationName>,
 }
 
+/// The records of a key to fetch. At most one of `offset`, `timestamp`, `tail`, `at` and `cursor` sets the start; the
+/// default is `at=earliest`.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub(crate) struct FetchKeyQuery {
+    /// How the key in the path is written: `percent` (default) or `base64url`.
+    #[param(inline, nullable = false)]
+    pub(in crate::routes) key_encoding: Option<KeyEncoding>,
+    /// Start at this offset of the key's partition.
+    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    offset: Option<u64>,
+    /// Start at the partition's first record with at least this timestamp, in ms since 1970-01-01 UTC.
+    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    timestamp: Option<i64>,
+    /// Start this many of the key's records before the end.
+    #[param(nullable = false, maximum = 10_000)]
+    tail: Option<u64>,
+    /// Start at the `earliest` record, or at the end (`latest`), to get only new records.
+    #[param(inline, nullable = false)]
+    at: Option<End>,
+    /// Start at a cursor from a live stream that includes the key's partition.
+    #[param(nullable = false)]
+    pub(in crate::routes) cursor: Option<String>,
+    /// What to do if the offset is out of range: return an `error`, or start at the `earliest` record, at the end
+    /// (`latest`), or at the first record that is no older than a duration (`duration:PT1H`).
+    #[param(nullable = false, default = "error", pattern = "^(error|earliest|latest|duration:P.+)$")]
+    offset_reset: Option<String>,
+    /// Maximum number of records.
+    #[param(nullable = false, minimum = 1, maximum = 10_000, default = 500)]
+    max_records: Option<usize>,
+    /// Maximum size of the response in bytes. The first record is returned even if it is larger.
+    #[param(nullable = false, minimum = 1, maximum = 67_108_864, default = 1_048_576)]
+    max_bytes: Option<usize>,
+    /// Maximum time to wait for a record of the key, in ms. After that, the response is empty.
+    #[param(nullable = false, minimum = 0, maximum = 55_000, default = 0)]
+    max_wait_ms: Option<u64>,
+    /// How values are represented: `auto` (default) as they were produced, or as `json`, `text` or `base64` where the
+    /// value allows it.
+    #[param(inline, nullable = false)]
+    encoding: Option<ValueShape>,
+}
+
+/// The largest `tail` of a fetch by key. There is a limit because the index has to count these records.
+const KEY_TAIL_MAX: u64 = 10_000;
 pub(in crate::routes) const MAX_RECORDS_DEFAULT: usize = 500;
 pub(in crate::routes) const MAX_BYTES_DEFAULT: usize = 1 << 20;
 
@@ -178,6 +223,32 @@ impl FetchQuery {
         let mut request = batches.into_request(limits)?;
         let page = PageLimits { max_records, max_bytes: request.limits.max_bytes, format, filter };
         request.limits.max_bytes = page.read_bytes();
+        Ok((request, page))
+    }
+}
+
+impl FetchKeyQuery {
+    /// Converts the query to a request for `Gateway::fetch_key` and page limits.
+    ///
+    /// # Errors
+    /// 400 `malformed-parameter`, 422 `validation-failed`.
+    pub(in crate::routes) fn into_request(self, limits: &Limits) -> Result<(FetchRequest, PageLimits), ApiError> {
+        require_range("?tail", self.tail.unwrap_or(0), 0, KEY_TAIL_MAX)?;
+        let query = FetchQuery {
+            offset: self.offset,
+            timestamp: self.timestamp,
+            tail: self.tail,
+            at: self.at,
+            cursor: self.cursor,
+            offset_reset: self.offset_reset,
+            max_records: self.max_records,
+            max_bytes: self.max_bytes,
+            max_wait_ms: self.max_wait_ms,
+            encoding: self.encoding,
+            ..FetchQuery::default()
+        };
+        let (mut request, page) = query.into_request(None, limits)?;
+        request.limits.max_offsets = Some(page.max_records as u64);
         Ok((request, page))
     }
 }
