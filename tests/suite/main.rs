@@ -13,6 +13,7 @@ mod examples;
 mod groups;
 mod guide;
 mod kafka;
+mod keys;
 mod live;
 mod node;
 mod produce;

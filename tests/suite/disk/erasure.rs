@@ -8,7 +8,7 @@ use tidegate_tests::guarded::Caller;
 use tidegate_tests::nodes::Nodes;
 
 /// Looks at the start of each file, because those of the journal are large and nearly empty.
-fn contains(path: &Path, text: &str) -> bool {
+pub(crate) fn contains(path: &Path, text: &str) -> bool {
     use std::io::Read as _;
     if let Ok(entries) = fs::read_dir(path) {
         return entries.flatten().any(|entry| contains(&entry.path(), text));

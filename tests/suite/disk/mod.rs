@@ -3,7 +3,7 @@
 mod compaction;
 mod crash;
 mod data_directory;
-mod erasure;
+pub(crate) mod erasure;
 mod full;
 mod oracles;
 mod repair;

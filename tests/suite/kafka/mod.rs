@@ -7,7 +7,7 @@ mod groups;
 mod listener;
 mod metadata;
 mod offsets;
-mod records;
+pub(crate) mod records;
 mod round_trip;
 mod sasl;
 mod transactions;

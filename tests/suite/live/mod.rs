@@ -79,7 +79,7 @@ pub(crate) fn merged(mut frame: Value, fields: &Value) -> Value {
 }
 
 /// The next frame but for pings. Fails if only pings come for a minute.
-fn next(mut frame: impl FnMut() -> anyhow::Result<Value>) -> Value {
+pub(crate) fn next(mut frame: impl FnMut() -> anyhow::Result<Value>) -> Value {
     let begun = std::time::Instant::now();
     let mut frames = std::iter::repeat_with(|| frame().unwrap()).take_while(|_| begun.elapsed().as_secs() < 60);
     frames.find(|frame| frame["op"] != "ping").expect("a frame")

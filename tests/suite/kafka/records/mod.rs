@@ -50,7 +50,7 @@ fn connect(node: &Guarded) -> Client {
 }
 
 /// A batch of records with these keys and timestamps.
-fn batch_of(records: &[(Option<&str>, i64)]) -> RecordBatch {
+pub(crate) fn batch_of(records: &[(Option<&str>, i64)]) -> RecordBatch {
     let limits = Limits { key_bytes: usize::MAX, ..Limits::default() };
     let mut set = RecordSetBuilder::with_capacity(&limits, 0, 0);
     for (key, millis) in records {
@@ -86,7 +86,7 @@ fn produced(response: &ProduceResponse) -> Vec<Outcome<i64>> {
     response.responses[0].partition_responses.iter().map(|it| outcome(it.error_code, it.base_offset)).collect()
 }
 
-fn produce(client: &mut Client, partition: i32, batch: Bytes) -> Outcome<i64> {
+pub(crate) fn produce(client: &mut Client, partition: i32, batch: Bytes) -> Outcome<i64> {
     produced(&client.call(12, &producing([(partition, batch)])).unwrap())[0]
 }
 
