@@ -62,5 +62,6 @@ def disk_seconds():
     return int(statistics.read_text().split()[9]) / 1e3 if statistics.exists() else 0
 
 
-def resident_kib(pids):
-    return sum(int(re.search(r"VmRSS:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) for pid in pids)
+def resident_kib(pids, field="VmRSS"):
+    """The resident memory now, or with the field `VmHWM` its peak."""
+    return sum(int(re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) for pid in pids)

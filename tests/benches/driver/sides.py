@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -17,6 +18,7 @@ from pathlib import Path
 
 from servers import PORT, format_kafka, java
 
+from .clients import nats_server
 from .processes import output, spawn
 
 START_SECONDS = 300
@@ -91,6 +93,8 @@ class Tidegate(Side):
         self.address = f"127.0.0.1:{port + 20}"
         self.limit = ["sh", "-c", f'ulimit -n {open_files} && exec "$@"', "sh"] if open_files else []
         self.environment = os.environ | (self.SETTINGS if settings is None else settings)
+        # The credential for `call`, if the node has accounts.
+        self.token = None
         self.start()
 
     def start(self):
@@ -114,11 +118,13 @@ class Tidegate(Side):
         except OSError:
             return False
 
-    def call(self, method, path, body=None, node=1):
+    def call(self, method, path, body=None, node=1, token=None):
         """Returns the body of a successful response."""
+        token = token or self.token
+        headers = {"Content-Type": "application/json"} | ({"Authorization": f"Bearer {token}"} if token else {})
         connection = http.client.HTTPConnection("127.0.0.1", self.port + node - 1, timeout=60)
         with contextlib.closing(connection):
-            connection.request(method, path, body and json.dumps(body), {"Content-Type": "application/json"})
+            connection.request(method, path, body and json.dumps(body), headers)
             response = connection.getresponse()
             if response.status >= 300:
                 raise OSError(f"{method} {path}: {response.read()}")
@@ -171,3 +177,47 @@ class Kafka(Side):
     def create(self, tools, topic, partitions, configs):
         """Creates a topic with a replica on each node, and waits until each partition answers."""
         tools.ask("create", self.address, topic, partitions, self.nodes, *pairs(configs))
+
+
+class Nats(Side):
+    """NATS with a JetStream stream on file for the subjects `TOPIC.*`."""
+
+    def __init__(self, stack, port, topic, is_synced):
+        durability = "`sync_interval: always`" if is_synced else "not synced"
+        super().__init__(stack, f"NATS {self.version()} JetStream, {durability}", 1, [port])
+        self.port = port
+        sync = "sync_interval: always" if is_synced else ""
+        (self.folder / "nats.conf").write_text(f"listen: 127.0.0.1:{port}\njetstream {{\nstore_dir: data\n{sync}\n}}\n")
+        self.launch([nats_server(), "-c", "nats.conf"])
+        self.pids = [self.children[0].pid]
+        self.wait_until(lambda: is_listening(port))
+
+        config = json.dumps({"name": topic, "subjects": [f"{topic}.*"], "storage": "file"})
+        create = f"PUB $JS.API.STREAM.CREATE.{topic} created {len(config)}\r\n{config}\r\n"
+        with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
+            connection.sendall(f'CONNECT {{"verbose":false}}\r\nSUB created 1\r\n{create}'.encode())
+            if '"error"' in (response := next(line for line in connection.makefile() if line.startswith("{"))):
+                sys.exit(f"nats-server says {response}")
+
+    @staticmethod
+    def version():
+        program = nats_server() or sys.exit("install nats-server, for example with `.ci/setup peers`")
+        return re.search(r"\d+\.\d+", output(program, "-v"))[0]
+
+    @classmethod
+    def can_sync(cls):
+        return tuple(map(int, cls.version().split("."))) >= (2, 10)
+
+
+class Redis(Side):
+    """Redis with a sync before each response. It takes no snapshots, and does not rewrite its file."""
+
+    def __init__(self, stack, port):
+        program = shutil.which("redis-server") or sys.exit("install redis-server, for example with `.ci/setup peers`")
+        version = re.search(r"v=(\d+\.\d+)", output(program, "--version"))[1]
+        super().__init__(stack, f"Redis {version} Streams, `appendfsync always`", 1, [port])
+        self.port = port
+        flags = f"--bind 127.0.0.1 --port {port} --appendonly yes --appendfsync always --auto-aof-rewrite-percentage 0"
+        self.launch([program, *flags.split(), "--save", ""])
+        self.pids = [self.children[0].pid]
+        self.wait_until(lambda: "Ready to accept" in self.log.read_text())

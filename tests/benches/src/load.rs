@@ -29,6 +29,8 @@ pub(crate) enum Protocol {
     Http,
     /// NATS: a publish with a reply subject, answered by one `MSG`.
     Nats,
+    /// Redis: a command that is answered by one string.
+    Redis,
 }
 
 /// Repeated requests on several connections.
@@ -183,7 +185,7 @@ impl Connection {
         let mut stream = TcpStream::connect(address).await.with_context(|| format!("connecting to {address}"))?;
         stream.set_nodelay(true)?;
         if protocol == Protocol::Nats {
-            stream.write_all(b"CONNECT {\"verbose\":false,\"pedantic\":false}\r\n").await?;
+            stream.write_all(b"CONNECT {\"verbose\":false,\"pedantic\":false,\"headers\":true}\r\n").await?;
             // Each connection has its own subject for responses.
             let inbox = stream.local_addr()?.port();
             stream.write_all(format!("SUB inbox.{inbox} 1\r\nPING\r\n").as_bytes()).await?;
@@ -195,13 +197,24 @@ impl Connection {
         Ok(Self { stream, protocol, buffer: vec![0; BUFFER_BYTES] })
     }
 
+    /// The subject on which a NATS server responds to this connection.
+    pub(crate) fn inbox(&self) -> anyhow::Result<String> {
+        Ok(format!("inbox.{}", self.stream.local_addr()?.port()))
+    }
+
+    /// Sends the bytes unchanged, and returns the response with its head. Fails if that is longer than the buffer.
+    pub(crate) async fn call(&mut self, request: &[u8]) -> anyhow::Result<&[u8]> {
+        self.stream.write_all(request).await?;
+        let bytes = self.read_answer().await?;
+        self.buffer.get(..bytes).context("the response is too long")
+    }
+
     /// Sends a request and reads the complete response.
     pub(crate) async fn exchange(&mut self, request: &[u8]) -> anyhow::Result<()> {
         match self.protocol {
-            Protocol::Http => self.stream.write_all(request).await?,
+            Protocol::Http | Protocol::Redis => self.stream.write_all(request).await?,
             Protocol::Nats => {
-                let inbox = self.stream.local_addr()?.port();
-                let head = format!("PUB bench inbox.{inbox} {}\r\n", request.len() - 2);
+                let head = format!("PUB bench {} {}\r\n", self.inbox()?, request.len() - 2);
                 self.buffer.clear();
                 self.buffer.extend_from_slice(head.as_bytes());
                 self.buffer.extend_from_slice(request);
@@ -209,10 +222,12 @@ impl Connection {
                 self.buffer.resize(BUFFER_BYTES, 0);
             }
         }
-        self.read_answer().await
+        self.read_answer().await?;
+        Ok(())
     }
 
-    async fn read_answer(&mut self) -> anyhow::Result<()> {
+    /// Returns the response's length. A response that fits stays in the buffer.
+    async fn read_answer(&mut self) -> anyhow::Result<usize> {
         let mut have = 0;
         let head = loop {
             let read = self.stream.read(&mut self.buffer[have..]).await?;
@@ -223,9 +238,12 @@ impl Connection {
                 self.stream.write_all(b"PONG\r\n").await?;
                 self.buffer.copy_within(PING.len()..have, 0);
                 have -= PING.len();
-                continue;
             }
-            let parse = if self.protocol == Protocol::Http { http_head } else { nats_head };
+            let parse = match self.protocol {
+                Protocol::Http => http_head,
+                Protocol::Nats => nats_head,
+                Protocol::Redis => redis_head,
+            };
             if let Some(head) = parse(&self.buffer[..have])? {
                 break head;
             }
@@ -235,11 +253,12 @@ impl Connection {
             bail!("answered {}", String::from_utf8_lossy(&self.buffer[..have]));
         }
         while have < head.total_bytes {
-            let read = self.stream.read(&mut self.buffer).await?;
+            let start = if head.total_bytes <= BUFFER_BYTES { have } else { 0 };
+            let read = self.stream.read(&mut self.buffer[start..]).await?;
             ensure!(read > 0, "the connection was closed");
             have += read;
         }
-        Ok(())
+        Ok(head.total_bytes)
     }
 }
 
@@ -264,6 +283,14 @@ fn nats_head(bytes: &[u8]) -> anyhow::Result<Option<Head>> {
     }
     let is_good = !bytes.windows(7).any(|seven| seven == b"\"error\"");
     Ok(Some(Head { is_good, total_bytes }))
+}
+
+/// Reads `$<bytes>\r\n<text>\r\n`. Any other response is an error.
+fn redis_head(bytes: &[u8]) -> anyhow::Result<Option<Head>> {
+    let Some(end) = bytes.windows(2).position(|two| two == b"\r\n") else { return Ok(None) };
+    let line = std::str::from_utf8(&bytes[..end])?;
+    let length = line.strip_prefix('$').with_context(|| format!("the server says {line}"))?.parse::<usize>()?;
+    Ok(Some(Head { is_good: true, total_bytes: end + 2 + length + 2 }))
 }
 
 /// The bytes of a POST request.
@@ -297,5 +324,7 @@ mod tests {
         assert!(nats_head(b"MSG inbox.1 1 5\r\nhello\r\n").unwrap().unwrap().is_good);
         assert!(!nats_head(b"MSG inbox.1 1 9\r\n{\"error\"}\r\n").unwrap().unwrap().is_good);
         assert!(nats_head(b"-ERR 'no'\r\n").is_err());
+        assert_eq!(redis_head(b"$3\r\n1").unwrap().unwrap().total_bytes, b"$3\r\n1-0\r\n".len());
+        assert!(redis_head(b"-ERR no\r\n").is_err());
     }
 }

@@ -14,6 +14,7 @@
 //! | [`live`] | `make bench WHAT=fan-out` |
 //! | [`controller`] | `make bench WHAT=controller` |
 //! | [`queues`] | the workers of `make bench WHAT=queues` |
+//! | [`keys`] | the writers of `make bench WHAT=keys` |
 
 #![expect(clippy::print_stdout, reason = "it prints figures")]
 
@@ -21,6 +22,7 @@ mod bare;
 mod contender;
 mod controller;
 mod disk;
+mod keys;
 mod live;
 mod load;
 mod machine;
@@ -90,6 +92,7 @@ fn main() -> ExitCode {
     let outcome = match arguments.peek().map(String::as_str) {
         Some("bare") => bare::serve(),
         Some("controller") => controller::run(),
+        Some("key-round") => keys::run(&arguments.nth(1).unwrap_or_default()),
         Some("live") => live::run(arguments.skip(1).collect()),
         Some("queue-round") => queues::run(&Vec::from_iter(arguments.skip(1))),
         _ => Arguments::parse(arguments).and_then(run),
