@@ -81,7 +81,7 @@ test-suite: setup ## Run the system tests against an unoptimised node (ARGS=clus
 	@$(CARGO) build --locked --workspace --bin tidegate
 	@$(CARGO) test --locked --workspace --test suite -- $(ARGS)
 
-test-outside: setup-tools node ## Run the tests that need large downloads (ARGS="kafka generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn production kubernetes site")
+test-outside: setup-tools node ## Run the tests that need large downloads (ARGS="kafka generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn production kubernetes flights site")
 	@tests/outside/run $(ARGS)
 
 verify: setup-test ## Run all checks without changing files: formatting, lints, tests, documentation and licences
@@ -200,6 +200,9 @@ outside/production: node ## Run the production guide on machines simulated with 
 outside/kubernetes: node ## Run the Kubernetes guide on a real control plane, and lint the chart and the workflow (needs root)
 	@.ci/setup kubernetes
 	tests/outside/kubernetes.py $(BIN)/tidegate
+
+outside/flights: node ## Check each aircraft's history after kills, a failover, a rebuild and a restore (FLIGHTS=path/to/flights.csv.zip)
+	TIDEGATE=$(BIN)/tidegate tests/outside/flights.py $(FLIGHTS)
 
 outside/site: site
 
