@@ -9,6 +9,7 @@ from typing import Any, Self, Unpack
 from ._errors import TidegateError
 from ._follow import Follower, FollowOptions
 from ._group import Batch, GroupOptions, Member
+from ._keys import AsyncKeys
 from ._producer import Delivery, Producer
 from ._records import Job, Record, RecordOptions, encode, report
 from ._transaction import Transaction, commit
@@ -33,6 +34,7 @@ class AsyncTidegate:
         self._readers: set[Member | Follower] = set()
         self._workers: set[Worker] = set()
         self.api = AsyncApi(self._transport.send)
+        self.keys = AsyncKeys(self._transport, self._producer)
 
     async def __aenter__(self) -> Self:
         return self

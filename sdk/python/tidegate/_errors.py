@@ -38,6 +38,11 @@ class TidegateError(Exception):
             problem=problem,
         )
 
+    @property
+    def key_end(self) -> int | None:
+        """For `key-changed`, the key's current `key_end`."""
+        return self.problem.get("key_end")
+
     def __str__(self) -> str:
         return f"{self.code}: {self.detail}"
 

@@ -73,11 +73,13 @@ def report(gaps: list[Gap], on_gap: Callable[[Gap], object] | None) -> None:
             log.warning("records are missing: %s", gap)
 
 
-def encode(value: Any, options: RecordOptions) -> bytes:
+def encode(value: Any, options: RecordOptions, expected_key_end: int | None = None) -> bytes:
     """Encodes a record. Raises `TypeError` or `ValueError` if the value cannot be serialized as JSON."""
     if not OPTIONS.issuperset(options):
         raise TypeError(f"unknown record option: {', '.join(options.keys() - OPTIONS)}")
     fields: dict[str, Any] = {name: given for name, given in options.items() if given is not None}
+    if expected_key_end is not None:
+        fields["expected_key_end"] = expected_key_end
 
     if isinstance(value, str):
         fields["text"] = value

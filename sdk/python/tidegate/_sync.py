@@ -25,6 +25,7 @@ from ._background import Background
 from ._errors import TidegateError
 from ._follow import Follower, FollowOptions
 from ._group import Batch, GroupOptions, Member
+from ._keys import Keys
 from ._producer import Delivery
 from ._records import Job, Record, RecordOptions, encode, report
 from ._transaction import Transaction
@@ -57,6 +58,7 @@ class Tidegate:
         self._is_closed = False
         self._background()
         self.api = Api(lambda call: self._run(lambda client: client._transport.send(call)))
+        self.keys = Keys(lambda work: self._run(lambda client: work(client.keys)))
 
         # Otherwise a program that exits without calling `close` would lose its buffered records.
         atexit.register(self.close)

@@ -30,12 +30,17 @@ class Transaction:
         self._conditions[topic, partition] = offset
         self._parts.setdefault((topic, partition), [])
 
-    def produce(self, topic: str, value: Any, **options: Unpack[RecordOptions]) -> None:
-        """Adds a record to the transaction. The arguments are the same as for `Tidegate.produce`."""
+    def produce(
+        self, topic: str, value: Any, *, expected_key_end: int | None = None, **options: Unpack[RecordOptions]
+    ) -> None:
+        """Adds a record to the transaction. The arguments are the same as for `Tidegate.produce`.
+
+        With `expected_key_end`, the transaction fails with `key-changed` unless the key had this `key_end` before it.
+        """
         if self._has_ended:
             raise ValueError("the transaction has ended; produce records inside its `with` block")
         partition = options.pop("partition") if (topic, options.get("partition")) in self._conditions else None
-        self._parts.setdefault((topic, partition), []).append(encode(value, options))
+        self._parts.setdefault((topic, partition), []).append(encode(value, options, expected_key_end))
 
     def ack(self, job: Job) -> None:
         """Acknowledges a queue job as part of the transaction."""

@@ -1,13 +1,7 @@
 // The cases of the client over HTTP, and of tokens with rules for records.
 
 import { LiveClient, type Options, RetryAfter, Tidegate } from '../src/index.js';
-import { type Cases, equal, fails, type Fixture, next, range, values } from './tools.js';
-
-async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
-  const list = [];
-  for await (const item of items) list.push(item);
-  return list;
-}
+import { all, type Cases, equal, fails, type Fixture, next, range, values } from './tools.js';
 
 const client = ({ setup }: Fixture, options?: Options) => new Tidegate(setup.url, options);
 const stored = async (tg: Tidegate, topic: string) => values(await all(tg.follow(topic, { start: 'earliest', idleTimeoutMs: 0 })));
@@ -87,6 +81,10 @@ export const overHttp: Cases = {
       () => tg.consume(topic, { ...unknown, group: topic, idleTimeoutMs: 0 }).next(),
       () => tg.work(topic, () => {}, unknown).done,
       () => tg.transaction((transaction) => transaction.produce(topic, 1, unknown)),
+      () => tg.keys.history(topic, 'a', unknown).next(),
+      () => tg.keys.append(topic, 1, { ...unknown, key: 'a', expected_key_end: 0 }),
+      () => tg.keys.delete(topic, 'a', unknown),
+      () => tg.keys.list(topic, unknown).next(),
       () => tg.api.getTopic({ ...unknown, path: { topic } }),
       () => live.subscribe(topic, unknown),
       () => live.join(topic, { ...unknown, topics: [topic] }),
@@ -263,7 +261,7 @@ export const overHttp: Cases = {
   async 'http: the node serves the client as one module'({ topic, setup }) {
     const code = await (await fetch(`${setup.url}/tidegate.js`)).arrayBuffer();
     const packed = await new Response(new Blob([code]).stream().pipeThrough(new CompressionStream('gzip'))).arrayBuffer();
-    equal(Math.max(packed.byteLength, 16_384), 16_384);
+    equal(Math.max(packed.byteLength, 17_408), 17_408);
     const inline = `data:text/javascript,${encodeURIComponent(new TextDecoder().decode(code))}`;
     const served = await import('document' in globalThis ? `${setup.url}/tidegate.js` : inline);
     equal((await new served.Tidegate(setup.url).produce(topic, 1)).offset, 0);

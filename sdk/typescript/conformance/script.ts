@@ -4,6 +4,7 @@ import { LiveClient, ProblemError, SocketError } from '../src/index.js';
 import { tokens } from './tokens.js';
 import { type Cases, control, equal, fails, Fixture, next, numbered, range, type Setup, take, values } from './tools.js';
 import { overHttp, rules } from './http.js';
+import { keys } from './keys.js';
 import { lifecycle, processes } from './lifecycle.js';
 import { queues } from './queues.js';
 import { transactions } from './transactions.js';
@@ -363,7 +364,7 @@ export async function main(setup: Setup): Promise<void> {
     addEventListener('unhandledrejection', (event) => control(setup, 'end', `unhandled: ${event.reason}`));
   }
   const guarded = { ...tokens, ...rules };
-  const common = { ...reading, ...groups, ...sockets, ...producing, ...transactions, ...queues, ...overHttp, ...guarded };
+  const common = { ...reading, ...groups, ...sockets, ...producing, ...transactions, ...queues, ...overHttp, ...keys, ...guarded };
   const all = Object.entries({ ...common, ...lifecycle, ...(isPage ? pages : processes) });
   const cases = all.filter(([name]) => name.includes(setup.only));
   let passed = 0;

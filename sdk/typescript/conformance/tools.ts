@@ -11,6 +11,12 @@ export const range = (from: number, to: number) => Array.from({ length: to - fro
 export const numbered = (from: number, to: number) => range(from, to).map((value) => ({ value }));
 export const values = (records: { value?: unknown }[]) => records.map((record) => record.value);
 
+export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const list = [];
+  for await (const item of items) list.push(item);
+  return list;
+}
+
 export function equal(got: unknown, wanted: unknown): void {
   const [left, right] = [got, wanted].map((it) => String(JSON.stringify(it)));
   if (left !== right) throw new Error(`got ${left?.slice(0, 300)}, wanted ${right?.slice(0, 300)}`);

@@ -3,6 +3,7 @@
 import type { Api } from './api.js';
 import { Follower, type FollowOptions } from './follow.js';
 import { type Batch, GroupMember, type GroupOptions } from './group.js';
+import { Keys } from './keys.js';
 import { checkOptions, type Options, type Settings, settle } from './options.js';
 import { type Delivery, Producer } from './producer.js';
 import { decode, encode, type Job, parsing, type RecordOptions, type TopicRecord } from './records.js';
@@ -29,6 +30,8 @@ interface Reader<Item> {
 export class Tidegate {
   /** One function for each operation of the API, such as `ensureTopic`. */
   readonly api: Api;
+  /** Reads and writes single keys of a topic that has a key index. */
+  readonly keys: Keys;
   private readonly settings: Settings;
   private readonly producer: Producer;
   /** The readers and the workers. */
@@ -39,6 +42,7 @@ export class Tidegate {
     this.settings = settle(servers, { backoff: { minMs: 20, maxMs: 2_000 }, ...options });
     this.api = apiOf(this.settings);
     this.producer = new Producer(this.api, this.settings.produceQueue.bytes);
+    this.keys = new Keys(this.settings, this.api, this.producer);
   }
 
   /**

@@ -5,6 +5,7 @@ export { Tidegate, type WorkOptions } from './client.js';
 export { ProblemError, SocketError, TidegateError } from './errors.js';
 export type { FollowOptions } from './follow.js';
 export type { Batch, GroupOptions } from './group.js';
+export type { HistoryOptions, Keys, KeyState, ListedKey } from './keys.js';
 export { LiveClient } from './live/client.js';
 export type * from './live/frames.js';
 export type { JoinOptions, Member } from './live/member.js';

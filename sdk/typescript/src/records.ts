@@ -7,7 +7,7 @@ import { retry } from './retry.js';
 import { send } from './transport.js';
 import type { FetchedRecord, FetchResponse, ProduceRecord } from './types.js';
 
-type Content = string | Uint8Array;
+export type Content = string | Uint8Array;
 
 /** Optional fields of a new record. `delay_ms`, `deliver_at`, `ttl_ms` and `priority` apply only to queues. */
 export type RecordOptions = {
@@ -51,7 +51,13 @@ function toBase64(bytes: Uint8Array): string {
   return btoa(text);
 }
 
-function fromBase64(base64: string): Uint8Array {
+/** Encodes a key for a request with `key_encoding=base64url`. */
+export function base64url(key: Content): string {
+  const bytes = typeof key === 'string' ? new TextEncoder().encode(key) : key;
+  return toBase64(bytes).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+}
+
+export function fromBase64(base64: string): Uint8Array {
   const text = atob(base64);
   const bytes = new Uint8Array(text.length);
   for (let at = 0; at < text.length; at++) bytes[at] = text.charCodeAt(at);
@@ -65,10 +71,11 @@ function isJson(value: any): boolean {
 }
 
 /** Encodes a record. Throws a `TypeError` if the value cannot be serialized as JSON. */
-export function encode({ stringify }: Settings, value: unknown, options?: RecordOptions): string {
+export function encode({ stringify }: Settings, value: unknown, options?: RecordOptions, expected_key_end?: number): string {
   if (options) checkOptions(options, RECORD_OPTIONS);
   const { key, headers, ...rest } = options ?? {};
   const record: ProduceRecord = rest;
+  if (expected_key_end !== undefined) record.expected_key_end = expected_key_end;
   if (key instanceof Uint8Array) record.key_base64 = toBase64(key);
   else if (typeof key === 'string') record.key = key;
   else if (key != null) throw new TypeError('the key must be a string or a Uint8Array');

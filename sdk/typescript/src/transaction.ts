@@ -34,10 +34,14 @@ export class Transaction {
     this.parts.unshift({ topic, partition, expected_offset: offset, records: [] });
   }
 
-  /** Adds a record to the transaction. The arguments are the same as for `Tidegate.produce`. */
-  produce(topic: string, value: unknown, options?: RecordOptions): void {
-    let part = this.parts.find((it) => it.topic === topic && [undefined, options?.partition].includes(it.partition));
-    const record = encode(this.settings, value, part?.partition === undefined ? options : { ...options, partition: undefined });
+  /**
+   * Adds a record to the transaction. The arguments are the same as for `Tidegate.produce`. With `expected_key_end`,
+   * the transaction fails with `key-changed` unless the key had this `key_end` before it.
+   */
+  produce(topic: string, value: unknown, given?: RecordOptions & { expected_key_end?: number }): void {
+    const { expected_key_end, ...options } = given ?? {};
+    let part = this.parts.find((it) => it.topic === topic && [undefined, options.partition].includes(it.partition));
+    const record = encode(this.settings, value, part?.partition === undefined ? options : { ...options, partition: undefined }, expected_key_end);
     if (!part) this.parts.push((part = { topic, records: [] }));
     part.records.push(record);
   }

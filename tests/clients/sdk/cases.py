@@ -14,7 +14,7 @@ import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-from tidegate import AsyncTidegate, Reject, RetryAfter, Tidegate, TidegateError
+from tidegate import AsyncTidegate, KeyState, Reject, RetryAfter, Tidegate, TidegateError
 
 URL = sys.argv.pop(1)
 logging.disable(logging.ERROR)
@@ -42,6 +42,62 @@ class Cases(unittest.TestCase):
             call(*arguments)
         self.assertEqual(raised.exception.code, code)
         return raised.exception
+
+    def indexed(self):
+        topic = f"{self.name}-keys"
+        self.tg.api.ensure_topic(topic, {"partitions": 2, "config": {"key.index": "history", "key.idle.ms": "-1"}})
+        return topic
+
+    def test_any_key_is_read_listed_and_deleted(self):
+        topic, keys = self.indexed(), self.tg.keys
+        names = ["..", "a/b", "a?%", b"\xfb\xff"]
+        for number in range(5):
+            for key in names:
+                self.tg.produce(topic, number, key=key)
+        self.tg.flush()
+
+        listed = list(keys.list(topic, page_size=1))
+        self.assertEqual([it.key for it in listed], names)
+        self.assertEqual([it.key for it in keys.list(topic, "a")], ["a/b", "a?%"])
+        for key, _, key_end in listed:
+            latest = keys.get(topic, key)
+            self.assertEqual((latest.value, latest.key_end), (4, key_end))
+            self.assertEqual([it.value for it in keys.history(topic, key, max_records=2)], [0, 1, 2, 3, 4])
+            self.assertEqual([it.value for it in keys.history(topic, key, tail=3, max_records=2)], [2, 3, 4])
+            keys.delete(topic, key)
+            self.assertEqual(keys.get(topic, key), KeyState(None, 0))
+        self.assertEqual(list(keys.list(topic)), [])
+        self.fails("no-key-index", keys.get, self.name, "a")
+
+    def test_a_stale_key_condition_writes_nothing(self):
+        topic, keys = self.indexed(), self.tg.keys
+
+        def transact(expected):
+            with self.tg.transaction() as transaction:
+                transaction.produce(topic, 2, key="a", expected_key_end=expected)
+
+        key_end = keys.append(topic, 1, key="a", expected_key_end=0)
+        self.tg.produce(topic, 7, key="b")
+        error = self.fails("key-changed", lambda: keys.append(topic, 9, key="a", expected_key_end=0))
+        self.assertEqual(error.key_end, key_end)
+        self.fails("key-changed", lambda: keys.delete(topic, "a", expected_key_end=0))
+        self.fails("key-changed", transact, 0)
+        self.assertRaises(TypeError, self.tg.produce, topic, 9, key="a", expected_key_end=key_end)
+
+        self.assertEqual(keys.get(topic, "b").value, 7)
+        self.assertEqual([it.value for it in keys.history(topic, "a")], [1])
+        transact(key_end)
+
+    def test_asyncio_pages_through_keys(self):
+        topic = self.indexed()
+
+        async def main():
+            async with AsyncTidegate(URL) as tg:
+                await asyncio.gather(*(tg.produce(topic, number, key=key) for number, key in enumerate("aab")))
+                history = [it.value async for it in tg.keys.history(topic, "a", max_records=1)]
+                return history, [it.key async for it in tg.keys.list(topic, page_size=1)]
+
+        self.assertEqual(asyncio.run(main()), ([0, 1], ["a", "b"]))
 
     def test_values_come_back(self):
         values = [{"large": 2**70, "text": "a\u2028b\x85c"}, "text", b"\x00\xff", None, [], 1.5]

@@ -7,7 +7,7 @@ type Content = { key?: string; key_base64?: string; headers?: Header[] } & Value
 type Value = { value?: unknown; text?: string; base64?: string; tombstone?: boolean };
 /** When queues deliver a record. `deliver_at` is in ms since 1970, and `priority` is from 0 to 9. */
 type Schedule = { delay_ms?: number; deliver_at?: number; ttl_ms?: number; priority?: number };
-export type NewRecord = Content & Schedule & { partition?: number; timestamp?: number };
+export type NewRecord = Content & Schedule & { partition?: number; timestamp?: number; expected_key_end?: number };
 export type LiveRecord = Content & { partition: number; offset: number; timestamp: number; omitted?: { bytes: number; href: string } };
 export type Credit = { records: number; bytes: number };
 export type Partition = { topic: string; partition: number };
