@@ -19,6 +19,7 @@ import { ClusterPage } from './cluster/ClusterPage';
 import { ClusterConfigs, TopicConfigs } from './configs/pages';
 import { GroupPage } from './groups/GroupPage';
 import { GroupsPage } from './groups/GroupsPage';
+import { KeysTab } from './keys/KeysTab';
 import { t } from './lib/text';
 import { parseSearch, type Query, stringifySearch } from './lib/url';
 import { OverviewPage } from './overview/OverviewPage';
@@ -44,6 +45,7 @@ const router = createRouter({
     createRoute({ getParentRoute, path: 'topics', component: TopicsPage }),
     topic.addChildren([
       createRoute({ getParentRoute: () => topic, path: '/', component: RecordsTab }),
+      createRoute({ getParentRoute: () => topic, path: 'keys', component: KeysTab }),
       createRoute({ getParentRoute: () => topic, path: 'overview', component: OverviewTab }),
       createRoute({ getParentRoute: () => topic, path: 'configs', component: TopicConfigs }),
     ]),

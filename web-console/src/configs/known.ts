@@ -11,6 +11,11 @@ export const CONFIGS: Record<string, [help: Message, choices?: string[]]> = {
   ],
   'retention.ms': ['How long records are kept after they were written. -1 means forever.'],
   'retention.bytes': ['The size of a partition above which its oldest segments are deleted. -1 is no limit.'],
+  'key.index': [
+    'Whether records can be read by key. "history" keeps all records of a key, and can only be chosen when the topic is created.',
+    ['none', 'lookup'],
+  ],
+  'key.idle.ms': ['With key.index=history, how long a key is kept after its last record. -1 means forever.'],
   durability: ['When a record counts as written: synced to disk, or held by all in-sync replicas.', ['fsync', 'replicated']],
   'num.partitions': ['The default number of partitions for a new topic.'],
   'auto.create.topics.enable': ['Whether a missing topic is created when a Kafka client requests it.', ['false', 'true']],
@@ -68,5 +73,5 @@ export function normalise(name: string, text: string): string {
 export function deletesRecords(name: string, before: string, after: string): boolean {
   const limit = (value: string) => (Number(value) < 0 ? Infinity : Number(value));
   if (name === 'cleanup.policy') return after.split(',').some((policy) => !before.includes(policy.trim()));
-  return name.startsWith('retention.') && limit(after) < limit(before);
+  return (name.startsWith('retention.') || name === 'key.idle.ms') && limit(after) < limit(before);
 }

@@ -1,6 +1,7 @@
 // The console's Simplified Chinese translations, keyed by the English text.
 
 import { access } from './access.zh';
+import { keys } from './keys.zh';
 import { overview } from './overview.zh';
 import { queues } from './queues.zh';
 import { replication } from './replication.zh';
@@ -8,6 +9,7 @@ import { transactions } from './transactions.zh';
 
 export const zh = {
   ...access,
+  ...keys,
   ...overview,
   ...replication,
   ...queues,

@@ -92,7 +92,8 @@ function Detail({ row }: { row: Row }) {
     () => search(topic, { order: 'newest', ranges: [{ partition, to_offset: offset }], max_records: RECORDS_BEFORE, max_record_bytes: 0 }),
     ({ records }) =>
       navigate({
-        to: '.',
+        to: '/topics/$topic',
+        params: { topic },
         search: { view: 'oldest', partition: String(partition), offset: String(records.at(-1)?.offset ?? offset), mark: idOf(row) },
       }),
   );

@@ -14,7 +14,7 @@ import { WaitsAlert } from '../transactions/Waits';
 import { Loaded } from '../ui/Failure';
 import { Page } from '../ui/Page';
 import { CreateDialog, DeleteDialog, PartitionsDialog } from './dialogs';
-import { hasMarkers, offsetCount, sizeBytes, TopicContext } from './topic';
+import { hasMarkers, keyIndexOf, offsetCount, sizeBytes, TopicContext } from './topic';
 import { TopicState } from './TopicState';
 import { TrimDialog } from './TrimDialog';
 
@@ -34,9 +34,11 @@ export function TopicPage() {
         </Menu.Target>
         <Menu.Dropdown>
           <Menu.Item onClick={() => dialog.open('clone')}>{t('Clone the topic')}</Menu.Item>
-          <Menu.Item onClick={() => dialog.open('partitions')}>{t('Add partitions')}</Menu.Item>
+          <Menu.Item disabled={keyIndexOf(query.data) !== 'none'} onClick={() => dialog.open('partitions')}>
+            {t('Add partitions')}
+          </Menu.Item>
           <Menu.Divider />
-          <Menu.Item c="var(--bad)" onClick={() => dialog.open('trim')}>
+          <Menu.Item c="var(--bad)" disabled={keyIndexOf(query.data) === 'history'} onClick={() => dialog.open('trim')}>
             {t('Trim the topic')}
           </Menu.Item>
           <Menu.Item c="var(--bad)" onClick={() => dialog.open('delete')}>
@@ -71,6 +73,11 @@ export function TopicPage() {
               <Link to="/topics/$topic" {...tab}>
                 {t('Records')}
               </Link>
+              {keyIndexOf(topic) !== 'none' && (
+                <Link to="/topics/$topic/keys" {...tab}>
+                  {t('Keys')}
+                </Link>
+              )}
               <Link to="/topics/$topic/overview" {...tab}>
                 {t('Overview')}
               </Link>

@@ -17,12 +17,16 @@ export function CreateDialog({ original }: { original?: TopicDetail }) {
   const navigate = useNavigate();
   const [form, setForm] = useState(() => {
     const own = Object.entries(original?.config ?? {}).filter(([, it]) => it.source === 'topic');
-    const others = own.filter(([name]) => name !== 'cleanup.policy').map(([name, { value }]) => `${name}=${value}`);
+    const valueOf = (wanted: string) => own.find(([name]) => name === wanted)?.[1].value ?? '';
+    const others = own
+      .filter(([name]) => !['cleanup.policy', 'key.index', 'key.idle.ms'].includes(name))
+      .map(([name, { value }]) => `${name}=${value}`);
     return {
       name: original ? `${original.name}-copy` : '',
       partitions: String(original?.partitions.length ?? ''),
-      policy: own.find(([name]) => name === 'cleanup.policy')?.[1].value ?? '',
-      retention: '',
+      policy: valueOf('cleanup.policy'),
+      index: valueOf('key.index').replace('none', ''),
+      retention: valueOf('key.idle.ms').replace(/^\d+$/, '$&ms'),
       others: others.join('\n'),
     };
   });
@@ -34,7 +38,15 @@ export function CreateDialog({ original }: { original?: TopicDetail }) {
     .split('\n')
     .filter((line) => line.trim())
     .map((line) => line.split(/=(.*)/).map((part) => part.trim()));
-  const settings = [...lines, ['cleanup.policy', form.policy], ['retention.ms', form.retention]].filter(([, value]) => value);
+  // A history topic has no cleanup policy and no retention. Its keys expire as a whole.
+  const isHistory = form.index === 'history';
+  const cleanup = isHistory
+    ? [['key.idle.ms', form.retention || '-1']]
+    : [
+        ['cleanup.policy', form.policy],
+        ['retention.ms', form.retention],
+      ];
+  const settings = [...lines, ['key.index', form.index], ...cleanup].filter(([, value]) => value);
   const config = Object.fromEntries(settings.map(([name = '', value = '']) => [name, normalise(name, value)]));
   const body = { name: form.name.trim(), partitions: toInteger(form.partitions), replication_factor: original?.replication_factor, config };
   const change = useChange(
@@ -76,20 +88,31 @@ export function CreateDialog({ original }: { original?: TopicDetail }) {
           {...field('partitions')}
         />
         <TextInput
-          label={t('Retention')}
+          label={isHistory ? t('Delete idle keys after') : t('Retention')}
           placeholder={t('Such as 12h or 30d')}
           error={errors.retention}
           rightSectionWidth={form.retention ? 84 : 0}
           rightSection={
             <Text size="sm" c="dimmed">
-              {!errors.retention && describeValue('retention.ms', config['retention.ms'] ?? '')}
+              {!errors.retention && describeValue('retention.ms', normalise('retention.ms', form.retention))}
             </Text>
           }
           {...field('retention')}
         />
       </div>
       <NativeSelect
+        label={t('Key index')}
+        description={form.index && t('Every record needs a key, and partitions cannot be added later.')}
+        data={[
+          { value: '', label: t('None') },
+          { value: 'lookup', label: t('Lookup: read records by key') },
+          { value: 'history', label: t('History: also keep all records of a key until it is deleted') },
+        ]}
+        {...field('index')}
+      />
+      <NativeSelect
         label={t('Cleanup')}
+        disabled={isHistory}
         data={Object.entries({ [form.policy]: form.policy, ...policies })
           .map(([value, label]) => ({ value, label }))
           .sort((a, b) => a.value.localeCompare(b.value))}

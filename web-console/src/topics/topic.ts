@@ -7,6 +7,8 @@ export const TopicContext = createContext<TopicDetail | undefined>(undefined);
 
 export const useTopic = () => use(TopicContext)!;
 
+export const keyIndexOf = (topic: TopicDetail) => topic.config['key.index']?.value ?? 'none';
+
 /** The number of offsets in the partitions whose end is known. There may be fewer records. */
 export const offsetCount = (topic: TopicDetail) =>
   topic.partitions.reduce((sum, it) => sum + Math.max(0, (it.latest_offset ?? 0) - (it.earliest_offset ?? 0)), 0);
