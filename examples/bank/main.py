@@ -8,9 +8,9 @@ import time
 from collections import Counter, defaultdict
 
 import stage
-from teller import PARTITIONS
 from tidegate import Tidegate
 
+PARTITIONS = 4
 ACCOUNTS = 20
 DEPOSIT = 1_000
 CHECKED_TRANSFERS = 1_200
@@ -31,16 +31,21 @@ def balances_in(path):
 
 
 def audit(tg):
-    """Checks the entries, and returns the rows that the read model must have."""
+    """Checks each account by its key, and returns the rows that the read model must have."""
     balances = Counter()
     counts = Counter()
     kinds = defaultdict(list)
-    for record in tg.follow("entries", start="earliest", idle_timeout=0):
-        entry = record.value
-        balances[entry["account"]] += entry["amount"]
-        counts[entry["account"]] += 1
-        kinds[entry["transfer"]].append(entry["kind"])
-        assert balances[entry["account"]] >= 0, f"{entry} overdraws its account"
+    for listed in tg.keys.list("entries"):
+        account = int(listed.key)
+        for record in tg.keys.history("entries", listed.key):
+            entry = record.value
+            balances[account] += entry["amount"]
+            counts[account] += 1
+            kinds[entry["transfer"]].append(entry["kind"])
+            assert entry["account"] == account, f"{entry} is in the history of account {account}"
+            assert balances[account] >= 0, f"{entry} overdraws its account"
+        latest = tg.keys.get("entries", listed.key)
+        assert (latest.value, latest.key_end) == (entry, listed.key_end), f"{latest} is not the last entry of {listed}"
 
     outcomes = Counter(" ".join(sorted(kinds[number])) for number in range(CHECKED_TRANSFERS))
     assert outcomes.keys() == {"credit debit", "refusal"}, outcomes
@@ -53,10 +58,10 @@ def main(on):
     cluster = on.cluster()
     tg = on.client(cluster)
     tg.api.ensure_topic("transfers", {"partitions": 4})
-    tg.api.ensure_topic("entries", {"partitions": PARTITIONS, "config": {"retention.ms": "-1"}})
+    tg.api.ensure_topic("entries", {"partitions": PARTITIONS, "config": {"key.index": "history", "key.idle.ms": "-1"}})
     for account in range(ACCOUNTS):
         entry = {"transfer": None, "kind": "deposit", "account": account, "amount": DEPOSIT}
-        tg.produce("entries", entry, key=str(account), partition=account % PARTITIONS)
+        tg.produce("entries", entry, key=str(account))
     tg.flush()
 
     database = on.folder / "balances.db"

@@ -5,24 +5,20 @@ from collections import Counter
 
 from tidegate import Tidegate, TidegateError
 
-PARTITIONS = 4
-
 
 class Ledger:
-    """The balances, as the sum of all entries. The entries of an account are in one partition."""
+    """The balances, as the sum of each account's entries. An account is a key of the topic `entries`."""
 
     def __init__(self):
         self.balances = Counter()
-        self.next_offsets = [0] * PARTITIONS
+        # The offset after each account's last entry, or 0 for an unknown account.
+        self.key_ends = Counter()
 
-    def catch_up(self, tg):
-        for partition in range(PARTITIONS):
-            page = {"caught_up": False}
-            while not page["caught_up"]:
-                page = tg.api.fetch_records("entries", partition, offset=self.next_offsets[partition])
-                self.next_offsets[partition] = page["next_offset"]
-                for record in page["records"]:
-                    self.balances[record["value"]["account"]] += record["value"]["amount"]
+    def catch_up(self, tg, accounts):
+        for account in accounts:
+            for record in tg.keys.history("entries", str(account), offset=self.key_ends[account]):
+                self.balances[account] += record.value["amount"]
+                self.key_ends[account] = record.offset + 1
 
 
 def is_transfer(value):
@@ -30,10 +26,6 @@ def is_transfer(value):
 
 
 def book(transaction, transfers, ledger):
-    # If another teller has written where this one has read, the balances are stale, and the transaction fails.
-    for partition in {transfer["from"] % PARTITIONS for transfer in transfers}:
-        transaction.expect("entries", partition, ledger.next_offsets[partition])
-
     balances = ledger.balances.copy()
     for transfer in transfers:
         amount = transfer["amount"]
@@ -45,7 +37,10 @@ def book(transaction, transfers, ledger):
         for kind, account, change in entries:
             balances[account] += change
             entry = {"transfer": transfer["id"], "kind": kind, "account": account, "amount": change}
-            transaction.produce("entries", entry, key=str(account), partition=account % PARTITIONS)
+            # If another teller has written to the account, its balance is stale, and the transaction fails.
+            # A credit does not depend on the balance, so it needs no condition.
+            expected = None if kind == "credit" else ledger.key_ends[account]
+            transaction.produce("entries", entry, key=str(account), expected_key_end=expected)
 
 
 def main():
@@ -57,7 +52,7 @@ def main():
                 print(f"teller: {len(batch) - len(transfers)} records are no transfers", file=sys.stderr)
 
             while True:
-                ledger.catch_up(tg)
+                ledger.catch_up(tg, {transfer[side] for transfer in transfers for side in ["from", "to"]})
                 try:
                     # The transfers count as read only if their entries are written.
                     with tg.transaction(batch) as transaction:
@@ -66,7 +61,7 @@ def main():
                 except TidegateError as error:
                     print(f"teller: {error}", file=sys.stderr)
                     # After another error, the group gives the batch out again.
-                    if error.code != "offset-mismatch":
+                    if error.code != "key-changed":
                         break
 
 
