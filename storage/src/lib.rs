@@ -23,6 +23,7 @@
 //! | [`store`] | the data directory with its logs; the threads that write and sync |
 //! | [`log`] | the log of a partition, for its writer: appends, recovery, retention, truncation |
 //! | [`compaction`] | keeping only the latest record of each key |
+//! | [`keys`] | the index from keys to offsets |
 //! | [`reader`] | reading a log, or finding its batches in files |
 //! | [`segment`] | segments, their indexes and their manifest |
 //! | [`journal`] | a write-ahead log: one sync for the small appends of all logs |
@@ -41,6 +42,7 @@ mod history;
 pub mod inspect;
 pub mod io;
 pub mod journal;
+pub mod keys;
 pub mod kv;
 pub mod log;
 pub mod producer_state;

@@ -419,6 +419,8 @@ mod tests {
     #[test]
     fn every_topic_config_has_its_default() {
         let mut of: Vec<_> = DEFINITIONS.iter().filter_map(|d| d.topic_config).collect();
+        // A default would change existing topics, and could index the internal ones.
+        of.extend([topic_config::KEY_IDLE, topic_config::KEY_INDEX]);
         of.sort_unstable();
         assert_eq!(of, topic_config::DEFINITIONS.iter().map(|d| d.name).collect::<Vec<_>>());
         assert!(DEFINITIONS.is_sorted_by(|a, b| a.name < b.name));

@@ -124,6 +124,9 @@ error_codes! {
     /// There is no record at this offset, although there may be records around it.
     RecordNotFound = "record-not-found", "No such record", retryable: false, side_effects: None,
         advice: "Use another offset, or fetch a page of records starting at this offset.";
+    /// The key has no record, or its last record is a tombstone.
+    KeyNotFound = "key-not-found", "No such key", retryable: false, side_effects: None,
+        advice: "Check the key. To create it only if it is still missing, write a record with `expected_key_end` 0.";
     /// The node does not exist.
     NodeNotFound = "node-not-found", "No such node", retryable: false, side_effects: None,
         advice: "Use a node that `/v1/nodes` lists.";
@@ -184,6 +187,12 @@ error_codes! {
     /// `expected_offset`. Nothing was written.
     OffsetMismatch = "offset-mismatch", "Offset mismatch", retryable: false, side_effects: None,
         advice: "If this request was sent before, check whether its batches were written. If they were not, another client writes to the partition.";
+    /// A record's `expected_key_end` differs from the key's end, because the key was written or deleted meanwhile.
+    KeyChanged = "key-changed", "Key has changed", retryable: false, side_effects: None,
+        advice: "Read the key again, and decide whether to write with the new `key_end`. If the request was sent before without an `Idempotency-Key`, the change may be its own.";
+    /// The topic has no key index, or has older records that are not in the partition of their key.
+    NoKeyIndex = "no-key-index", "No key index", retryable: false, side_effects: None,
+        advice: "Set `key.index=lookup` on the topic. If the error names a record, delete the records up to it, or copy the topic to a new one that has the index.";
     /// The headers `Producer-Id`, `Producer-Epoch` and `Producer-Seq` apply to a single partition, but the request's
     /// path does not specify a partition.
     ProducerHeadersNeedPartition = "producer-headers-need-partition", "Producer headers need a partition", retryable: false, side_effects: None,
@@ -307,6 +316,9 @@ error_codes! {
     /// The topic is being restored from a backup. It can be neither read nor written until the restore has finished.
     TopicRestoring = "topic-restoring", "Topic is being restored", retryable: true, side_effects: None,
         advice: "Retry the request later. If the restore was interrupted, run `tidegate backup restore` again.";
+    /// The key index is being built, or is catching up with the log.
+    IndexBuilding = "index-building", "Key index is being built", retryable: true, side_effects: None,
+        advice: "Retry the request later. The metric `tidegate_key_index_lag_offsets` shows how much is left to index.";
     /// The requests in progress exceed the node's memory limits.
     Overloaded = "overloaded", "Overloaded", retryable: true, side_effects: None,
         advice: "Retry the request after `Retry-After` seconds. If the error persists, send fewer or smaller requests at a time.";

@@ -17,6 +17,8 @@
 //! | [`time::event`] | parsing event timestamps in common formats |
 //! | [`group`] | names of consumer groups and members |
 //! | [`record`], [`record::set`] | a record in a batch; the records of a request |
+//! | [`record::key`] | the key of a record in an indexed topic |
+//! | [`varint`] | variable-length integers |
 //! | [`batch`] | the bytes of a record batch |
 //! | [`compression`] | the codecs |
 //! | [`partitioner`] | the partition of a key |
@@ -53,7 +55,7 @@ pub mod suggest;
 pub mod time;
 pub mod topic_config;
 pub mod transaction;
-mod varint;
+pub mod varint;
 
 pub use batch::{BatchBuilder, BatchError, BatchHeader, RecordBatch, SequencedBatch, StoredBatch, StoredBatches};
 pub use compression::Codec;
@@ -64,6 +66,7 @@ pub use limits::Limits;
 pub use name::TopicName;
 pub use offset::{LeaderEpoch, Offset};
 pub use producer_id::{ProducerId, ProducerSequence};
+pub use record::key::{InvalidKey, Key};
 pub use record::set::{RecordSet, RecordSetBuilder};
 pub use record::{Encoding, OwnedRecord, Record};
 pub use time::event::{EventTimeError, parse_event_time};

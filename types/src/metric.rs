@@ -189,6 +189,13 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     counter("tidegate_produce_duplicates_total", &[], Unit::Count, "Duplicate requests, which were not written again."),
     gauge("tidegate_producers", &[], Unit::Count, "Producers whose state is stored, counted once per partition."),
     gauge("tidegate_idempotency_keys", &[], Unit::Count, "Idempotency keys that are stored, counted once per partition."),
+    gauge("tidegate_key_index_memory_bytes", &[], Unit::Bytes, "Memory of the key indexes; `key.index.memory.bytes` is the limit."),
+    gauge("tidegate_key_index_disk_bytes", &[], Unit::Bytes, "Size of the key indexes' files."),
+    gauge("tidegate_key_index_lag_offsets", &[], Unit::Count, "Offsets in this node's replicas that their key indexes have yet to read."),
+    counter("tidegate_key_index_rebuilds_total", &[], Unit::Count, "Key indexes that were rebuilt because a read found them damaged."),
+    counter("tidegate_key_reads_total", &[], Unit::Count, "Reads of a key's records from this node's replicas."),
+    counter("tidegate_key_conflicts_total", &[], Unit::Count, "Appends that were rejected because an `expected_key_end` did not match."),
+    counter("tidegate_keys_expired_total", &[], Unit::Count, "Keys that this node deleted as a leader because of `key.idle.ms`."),
     gauge("tidegate_idempotency_memory_bytes", &[], Unit::Bytes, "Memory for producers and idempotency keys; `idempotency.memory.bytes` is the limit."),
     // Retention and compaction.
     counter("tidegate_retention_deleted_segments_total", &[], Unit::Count, "Segments deleted by retention since the node started."),

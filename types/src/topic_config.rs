@@ -49,6 +49,16 @@ pub struct CleanupPolicy {
     pub compact: bool,
 }
 
+/// The topic config `key.index`: whether records can be read by their key, and what a tombstone means.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyIndexMode {
+    None,
+    /// Keys are indexed. Retention and compaction remove records as in any other topic.
+    Lookup,
+    /// Keys are indexed, and a record stays until its key is deleted or expires.
+    History,
+}
+
 /// The type of a config's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConfigType {
@@ -213,6 +223,10 @@ const INDEX_BYTES_MIN: u64 = 1024;
 pub const VALUE_ENCODING: &str = "value.encoding";
 /// The name of the config that limits how long queues can keep records past their retention.
 pub const QUEUE_HOLD: &str = "queue.hold.ms";
+/// The name of the config that gives a topic a key index. It has no cluster-wide default.
+pub const KEY_INDEX: &str = "key.index";
+/// The name of the config with the time after which an idle key expires. It has no cluster-wide default.
+pub const KEY_IDLE: &str = "key.idle.ms";
 
 /// All topic configs, ordered by name.
 #[rustfmt::skip]
@@ -227,6 +241,8 @@ pub const DEFINITIONS: &[ConfigDefinition] = &[
     define("idempotency.window.entries", ConfigType::Integer { min: 1, max: 2_000_000 }, "1000000", "Maximum number of Idempotency-Keys that a partition stores. When it is exceeded, the oldest keys are removed."),
     define("idempotency.window.ms", ConfigType::Integer { min: 1_000, max: 604_800_000 }, "600000", "How long a partition stores an Idempotency-Key after its records were written, in ms."),
     define("index.interval.bytes", ConfigType::Integer { min: 0, max: i32::MAX as i64 }, "4096", "Size of the log between two entries of the offset index, in bytes."),
+    define(KEY_IDLE, at_least(-1), "-1", "How long after its last record a key is deleted, in ms; -1 means never, and other values must be at least 1000. A topic with key.index=history must set it, and other topics cannot."),
+    define(KEY_INDEX, ConfigType::OneOf(&["none", "lookup", "history"]), "none", "Whether records can be read by key. 'lookup' adds an index to any topic. 'history' also keeps every record until its key is deleted or expires, and can be chosen only when the topic is created. Both require keys and a fixed number of partitions."),
     define("max.compaction.lag.ms", at_least(1), NEVER, "Maximum time between writing a record and compacting it, in ms."),
     define("max.message.bytes", ConfigType::Integer { min: 0, max: i32::MAX as i64 }, "1048588", "Maximum size of a stored batch, in bytes. A value above 32 MiB acts as 32 MiB."),
     define("message.timestamp.after.max.ms", at_least(0), "3600000", "Maximum time by which a record's timestamp can be later than the node's clock, in ms."),
@@ -345,6 +361,10 @@ pub struct TopicConfig {
     pub key_window_ms: i64,
     /// The bytes of log data between two entries of the offset index (`index.interval.bytes`).
     pub index_interval_bytes: u64,
+    /// Whether records can be read by their key (`key.index`).
+    pub key_index: KeyIndexMode,
+    /// How long after its last record a key of a history is deleted (`key.idle.ms`); `None` means never.
+    pub key_idle_ms: Option<i64>,
     /// The maximum size of a stored batch (`max.message.bytes`).
     pub batch_bytes_max: usize,
     /// Whether the producer or the leader sets record timestamps (`message.timestamp.type`).
@@ -395,11 +415,19 @@ impl TopicConfig {
         let unsigned = |name: &str| u64::try_from(integer(name)).unwrap_or_default();
         let bounded = |name: &str| (integer(name) >= 0).then(|| integer(name));
         let policies: Vec<_> = get("cleanup.policy").split(',').map(str::trim).collect();
+        let key_index = match get(KEY_INDEX) {
+            "lookup" => KeyIndexMode::Lookup,
+            "history" => KeyIndexMode::History,
+            _ => KeyIndexMode::None,
+        };
         Ok(Self {
+            // Compaction is what removes the deleted keys of a history.
             cleanup_policy: CleanupPolicy {
                 delete: policies.contains(&"delete"),
-                compact: policies.contains(&"compact"),
+                compact: policies.contains(&"compact") || key_index == KeyIndexMode::History,
             },
+            key_index,
+            key_idle_ms: bounded(KEY_IDLE),
             compression: Codec::ALL.into_iter().find(|codec| codec.name() == get("compression.type")),
             compaction_lag_ms_max: integer("max.compaction.lag.ms"),
             compaction_lag_ms_min: integer("min.compaction.lag.ms"),

@@ -8,7 +8,8 @@ pub(crate) const fn len(value: i64) -> usize {
 }
 
 /// Appends `value` to `out`.
-pub(crate) fn put(out: &mut Vec<u8>, value: i64) {
+#[inline]
+pub fn put(out: &mut Vec<u8>, value: i64) {
     let mut zigzag = ((value << 1) ^ (value >> 63)).cast_unsigned();
     while zigzag >= 0x80 {
         out.push(low_byte(zigzag) | 0x80);
@@ -23,7 +24,8 @@ const fn low_byte(n: u64) -> u8 {
 }
 
 /// Takes a 64-bit integer from the front of `buf`; `None` if it is incomplete or longer than 64 bits.
-pub(crate) fn take_i64(buf: &mut &[u8]) -> Option<i64> {
+#[inline]
+pub fn take_i64(buf: &mut &[u8]) -> Option<i64> {
     let mut zigzag = 0_u64;
     for (i, byte) in buf.iter().enumerate().take(10) {
         let bits = u64::from(byte & 0x7f);

@@ -18,7 +18,7 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         E::Forbidden | E::OriginNotAllowed | E::HostNotAllowed => StatusCode::FORBIDDEN,
         E::RouteNotFound | E::TopicNotFound | E::PartitionNotFound | E::RecordNotFound | E::NodeNotFound
         | E::ReassignmentNotFound | E::GroupNotFound | E::QueueNotFound | E::UserNotFound | E::TokenNotFound
-        | E::TransactionNotFound | E::UnknownMember => StatusCode::NOT_FOUND,
+        | E::TransactionNotFound | E::UnknownMember | E::KeyNotFound => StatusCode::NOT_FOUND,
         E::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
         E::RequestTimeout => StatusCode::REQUEST_TIMEOUT,
         E::TopicAlreadyExists | E::TopicDiffers | E::QueueDiffers | E::NameInUse | E::LeaseOver | E::LeaseLost
@@ -26,7 +26,7 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         | E::GroupNotEmpty | E::ReassignmentInProgress | E::ClusterChangeRefused | E::OffsetChanged
         | E::TransactionAborted | E::TransactionCommitted | E::TransactionConflict | E::InstanceIdInUse
         | E::PartitionNotAssigned | E::InconsistentAssignor | E::SnapshotInterrupted | E::TooManyPartitions
-        => StatusCode::CONFLICT,
+        | E::KeyChanged | E::NoKeyIndex => StatusCode::CONFLICT,
         E::BodyTooLarge | E::RecordTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         E::UriTooLong => StatusCode::URI_TOO_LONG,
         E::HeadersTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
@@ -39,7 +39,7 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         E::Internal | E::CorruptLog => StatusCode::INTERNAL_SERVER_ERROR,
         E::Starting | E::Draining | E::NodeLeaseExpired | E::TopicRestoring | E::Overloaded | E::IssuerUnavailable
         | E::LeaderUnavailable | E::NotEnoughReplicas | E::StorageFailed | E::StorageFull | E::TooManyOpenFiles
-        => StatusCode::SERVICE_UNAVAILABLE,
+        | E::IndexBuilding => StatusCode::SERVICE_UNAVAILABLE,
         E::MetadataUnavailable | E::WriteTimeout | E::PartialWrite => StatusCode::GATEWAY_TIMEOUT,
     }
 }

@@ -9,7 +9,8 @@ use super::key_map::KeyMap;
 /// Decides which records one compaction run keeps.
 #[derive(Debug)]
 pub(crate) struct KeepRule {
-    /// The latest offset of each key between the first dirty offset and `end`.
+    /// The latest offset of each key between the first dirty offset and `end`. In a topic that keeps each key's
+    /// history, only tombstones are listed, so that no other record supersedes an earlier one.
     pub(crate) latest: KeyMap,
     /// The offset at which this compaction stops. All records at or above it are kept.
     pub(crate) end: Offset,

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{Offset, Timestamp, TopicConfig};
 
 use crate::segment::arrivals::Arrivals;
@@ -26,6 +27,11 @@ pub struct CompactionPolicy {
     pub segment_bytes: u64,
     /// `index.interval.bytes`: the bytes of log data between two entries of the offset index.
     pub index_interval_bytes: u64,
+    /// `key.index=history`: a record is removed only if a tombstone of its key follows it.
+    pub keeps_history: bool,
+    /// `key.idle.ms`. Keys expire by the age of their last record's segment, so compaction must not merge a segment
+    /// that has yet to expire with much older ones.
+    pub key_idle_ms: Option<i64>,
 }
 
 impl From<&TopicConfig> for CompactionPolicy {
@@ -38,6 +44,8 @@ impl From<&TopicConfig> for CompactionPolicy {
             tombstones_from: Offset::MAX,
             segment_bytes: config.segment_bytes,
             index_interval_bytes: config.index_interval_bytes,
+            keeps_history: config.key_index == KeyIndexMode::History,
+            key_idle_ms: config.key_idle_ms,
         }
     }
 }
@@ -112,7 +120,15 @@ pub(crate) fn dirty(segments: &[SegmentSummary], end: usize, first_dirty: Offset
 
 /// Divides the first `end` segments into groups of adjacent segments. Each group's size and offset range fit into one
 /// segment.
-pub(crate) fn groups(segments: &[SegmentSummary], end: usize, policy: &CompactionPolicy) -> Vec<Range<usize>> {
+pub(crate) fn groups(
+    segments: &[SegmentSummary],
+    end: usize,
+    now: Timestamp,
+    policy: &CompactionPolicy,
+) -> Vec<Range<usize>> {
+    let delays_expiry = |segment: &SegmentSummary| {
+        policy.key_idle_ms.is_some_and(|idle_ms| now.millis().saturating_sub(segment.arrivals.last) <= idle_ms)
+    };
     let mut groups: Vec<Range<usize>> = Vec::new();
     let mut bytes = 0_u64;
     for (i, segment) in segments[..end].iter().enumerate() {
@@ -121,6 +137,7 @@ pub(crate) fn groups(segments: &[SegmentSummary], end: usize, policy: &Compactio
         match groups.last_mut() {
             Some(group)
                 if bytes <= policy.segment_bytes
+                    && !delays_expiry(segment)
                     && next_base.since(segments[group.start].base) <= u64::from(i32::MAX.unsigned_abs()) =>
             {
                 group.end = i + 1;

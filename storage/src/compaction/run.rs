@@ -183,7 +183,7 @@ impl Compactor {
         let horizon = Timestamp::from_millis(round.now.wall.millis().saturating_add(round.policy.delete_retention_ms));
         let mut report = CompactionReport::nothing(rule.end);
         let touched = facts[..end].partition_point(|segment| segment.base < rule.end);
-        for group in plan::groups(&facts, touched, &round.policy) {
+        for group in plan::groups(&facts, touched, now, &round.policy) {
             let group = &segments[group];
             let written =
                 rewrite(&self.home, group, &rule, &aborted, horizon, round.policy.index_interval_bytes, &pace);
@@ -320,7 +320,8 @@ fn map_keys(
             }
             for record in &batch.records().map_err(ScanError::Batch)? {
                 let record = record.map_err(ScanError::Batch)?;
-                if let Some(key) = record.key.filter(|_| record.offset >= first_dirty) {
+                let supersedes = record.value.is_none() || !round.policy.keeps_history;
+                if let Some(key) = record.key.filter(|_| supersedes && record.offset >= first_dirty) {
                     rule.latest.note(key, record.offset);
                 }
             }

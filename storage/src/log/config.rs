@@ -31,9 +31,11 @@ impl From<&TopicConfig> for LogConfig {
         // The active segment is never compacted, so it must roll when its oldest record is due for compaction.
         let compaction_ms =
             if config.cleanup_policy.compact { config.compaction_lag_ms_max.unsigned_abs() } else { u64::MAX };
+        // Keys expire one segment at a time, so a segment's age is the most by which a key expires late.
+        let expiry_ms = config.key_idle_ms.map_or(u64::MAX, |idle_ms| (idle_ms.unsigned_abs() / 8).max(1_000));
         Self {
             segment_bytes: config.segment_bytes,
-            segment_ms: config.segment_ms.min(compaction_ms),
+            segment_ms: config.segment_ms.min(compaction_ms).min(expiry_ms),
             index_bytes: config.segment_index_bytes,
             index_interval_bytes: config.index_interval_bytes,
             syncs_each_append: config.durability == Durability::Fsync,

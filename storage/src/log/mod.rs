@@ -14,6 +14,7 @@ use std::sync::Arc;
 use tidegate_types::{LeaderEpoch, Moment, Offset, SequencedBatch};
 
 use self::ends::LogEnds;
+use self::key_index::OpenKeyIndex;
 use self::truncate_files::Truncation;
 use crate::Error;
 use crate::error::is_full;
@@ -35,6 +36,7 @@ mod detached_sync;
 pub(crate) mod ends;
 mod first_records;
 mod journaled;
+mod key_index;
 mod open_file;
 mod producer_state;
 pub mod recovery;
@@ -116,6 +118,7 @@ pub struct PartitionLog {
     epochs: LeaderEpochs,
     producers: ProducerState,
     producer_files: ProducerFiles,
+    key_index: OpenKeyIndex,
     /// Whether the producer state must be reloaded, because it includes records that are no longer in the log.
     must_reload_producers: bool,
     /// Whether a failed compaction may have left a `.log.swap` file on disk that the log does not use.
@@ -219,6 +222,7 @@ impl PartitionLog {
             epochs,
             producers,
             producer_files: ProducerFiles::default(),
+            key_index: OpenKeyIndex::default(),
             must_reload_producers: false,
             has_abandoned_swap: false,
             passed_gaps: Vec::new(),
@@ -375,6 +379,9 @@ impl PartitionLog {
         self.set_ends(end, self.synced_end);
         self.note_producers(batches);
         self.note_transactions(batches);
+        if let Some(index) = self.key_index() {
+            index.note_append(batches);
+        }
         Ok(())
     }
 

@@ -176,6 +176,15 @@ impl LogReader {
         clock.needs_save(now) || self.shared.expired(log_end, high_watermark, policy, clock.time(now)).is_some()
     }
 
+    /// The offset below which all records arrived more than `age_ms` ago, as far as whole segments tell.
+    pub fn end_older_than(&self, age_ms: i64, log_end: Offset, now: Moment) -> Offset {
+        let now = self.shared.clock.time(now).millis();
+        let is_recent = |last: i64| last == i64::MIN || now.saturating_sub(last) <= age_ms;
+        let segments = self.segments();
+        let recent = segments.iter().find(|segment| segment.bytes() > 0 && is_recent(segment.arrivals.get().last));
+        recent.map_or(log_end, |segment| segment.base.min(log_end))
+    }
+
     /// The log start offset that retention would leave; `None` if it would delete no segment.
     pub fn start_after_retention(
         &self,

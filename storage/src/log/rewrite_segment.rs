@@ -133,6 +133,9 @@ impl PartitionLog {
     /// Switches the log to `active`, the rewritten copy of its last segment, which must be synced and have its final
     /// file name.
     fn continue_with(&mut self, active: ActiveSegment, end: Offset, now: Moment) -> Result<(), Error> {
+        if end < self.log_end {
+            self.close_key_index();
+        }
         let mut segments = Vec::clone(&self.shared.segments.load());
         segments.pop();
         segments.push(Arc::clone(active.shared()));

@@ -168,6 +168,7 @@ impl PartitionLog {
         self.void_journal()?;
         let shared = Arc::clone(&self.shared);
         let _files = shared.lock_files();
+        self.truncate_key_index(if truncation.last.is_some() { truncation.end } else { Offset::ZERO })?;
         let written = truncation.write(self.disk.io.as_ref(), &self.directory);
         if written.is_err() && truncate_files::forget(self.disk.io.as_ref(), &self.directory).is_ok() {
             return written;

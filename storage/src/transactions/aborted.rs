@@ -122,6 +122,16 @@ impl AbortedList {
             .collect()
     }
 
+    /// As [`AbortedBatches::has`], for a single record.
+    pub(crate) fn has(&self, id: i64, offset: Offset) -> bool {
+        let blocks = self.blocks_from(offset).filter(|block| block.lowest_first <= offset);
+        let later = blocks.flat_map(|block| &block.entries[block.count_below(offset)..]);
+        // Once the last stable offset has passed the record, no later abort can concern it.
+        let mut is_over = false;
+        let mut later = later.take_while(|entry| !std::mem::replace(&mut is_over, entry.last_stable > offset));
+        later.any(|entry| entry.producer_id == id && entry.first_offset <= offset)
+    }
+
     /// Returns a filter that recognises the batches of aborted transactions in `offsets`.
     pub(crate) fn batches_in(&self, offsets: Range<Offset>) -> AbortedBatches {
         let mut entries = self.overlapping(offsets);
@@ -141,11 +151,11 @@ impl AbortedBatches {
 
     /// Whether the batch has records of an aborted transaction. False for commit and abort markers.
     pub(crate) fn contains(&self, header: &BatchHeader) -> bool {
-        if !header.is_transactional() || header.is_control() {
-            return false;
-        }
-        let id = header.producer_id;
-        let offset = header.first_offset();
+        header.is_transactional() && !header.is_control() && self.has(header.producer_id, header.first_offset())
+    }
+
+    /// Whether the transactional record at `offset`, which the producer `id` wrote, is aborted.
+    pub(crate) fn has(&self, id: i64, offset: Offset) -> bool {
         let next = self.0.partition_point(|entry| (entry.producer_id, entry.marker_offset) < (id, offset));
         self.0.get(next).is_some_and(|entry| entry.producer_id == id && entry.first_offset <= offset)
     }

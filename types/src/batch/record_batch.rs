@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::error::BatchError;
 use super::header::BatchHeader;
-use super::stored::StoredBatch;
+use super::stored::{Records, StoredBatch};
 use crate::compression::Codec;
 use crate::limits::{self, BATCH_HEADER_BYTES};
 use crate::offset::{LeaderEpoch, Offset};
@@ -64,6 +64,14 @@ impl RecordBatch {
     /// The codec of the records.
     pub fn codec(&self) -> Codec {
         self.header.codec()
+    }
+
+    /// The records, decompressed if the batch is compressed. Their offsets count from 0.
+    ///
+    /// # Errors
+    /// As [`StoredBatch::records`].
+    pub fn records(&self) -> Result<Records, BatchError> {
+        Records::decode(BatchHeader { base_offset: 0, ..self.header }, self.bytes.slice(BATCH_HEADER_BYTES..))
     }
 
     /// The producer of the batch, if the header names one.
@@ -170,6 +178,14 @@ impl SequencedBatch {
     /// Always false: a batch has at least its header.
     pub fn is_empty(&self) -> bool {
         false
+    }
+
+    /// The records, decompressed if the batch is compressed.
+    ///
+    /// # Errors
+    /// As [`StoredBatch::records`].
+    pub fn records(&self) -> Result<Records, BatchError> {
+        Records::decode(self.header, self.body.slice(BATCH_HEADER_BYTES - SEQUENCED_BYTES..))
     }
 
     /// Takes a batch that has its offsets already, as a follower gets it from its leader.

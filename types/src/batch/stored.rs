@@ -64,12 +64,7 @@ impl StoredBatch {
     /// # Errors
     /// [`BatchError::Compression`] if they are malformed, or larger than [`limits::BATCH_DECOMPRESSED_BYTES_MAX`].
     pub fn records(&self) -> Result<Records, BatchError> {
-        let compressed = self.bytes.slice(BATCH_HEADER_BYTES..);
-        let data = match self.header.codec() {
-            Codec::None => compressed,
-            codec => codec.decompress(&compressed, limits::BATCH_DECOMPRESSED_BYTES_MAX)?.into(),
-        };
-        Ok(Records { header: self.header, data })
+        Records::decode(self.header, self.bytes.slice(BATCH_HEADER_BYTES..))
     }
 }
 
@@ -111,6 +106,15 @@ pub struct Records {
 }
 
 impl Records {
+    /// Decompresses `stored`, the part of a batch after its header.
+    pub(super) fn decode(header: BatchHeader, stored: Bytes) -> Result<Self, BatchError> {
+        let data = match header.codec() {
+            Codec::None => stored,
+            codec => codec.decompress(&stored, limits::BATCH_DECOMPRESSED_BYTES_MAX)?.into(),
+        };
+        Ok(Self { header, data })
+    }
+
     /// Decompressed size in bytes.
     pub fn decompressed_bytes(&self) -> usize {
         self.data.len()

@@ -1,5 +1,6 @@
 //! A record with its key, value, headers and value encoding, as read from a batch.
 
+pub mod key;
 pub mod schedule;
 pub mod set;
 

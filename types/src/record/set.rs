@@ -1,7 +1,7 @@
 //! Holds a request's records in encoded form, except for the offset and timestamp deltas, which depend on the batch.
 
 use crate::limits::Limits;
-use crate::record::{Encoding, Header, put_bytes};
+use crate::record::{Encoding, Header, put_bytes, take_bytes};
 use crate::time::Timestamp;
 use crate::varint;
 
@@ -78,6 +78,14 @@ impl RecordSet {
     /// The timestamps of the records, in order.
     pub fn timestamps(&self) -> impl ExactSizeIterator<Item = Timestamp> + '_ {
         self.entries.iter().map(|e| e.timestamp)
+    }
+
+    /// The key of each record in order, and whether the record is a tombstone.
+    pub fn keys(&self) -> impl Iterator<Item = (Option<&[u8]>, bool)> {
+        self.encoded_records().map(|EncodedRecord { mut bytes, .. }| {
+            let key = take_bytes(&mut bytes).flatten();
+            (key, take_bytes(&mut bytes).flatten().is_none())
+        })
     }
 
     pub(crate) fn encoded_records(&self) -> impl Iterator<Item = EncodedRecord<'_>> {
