@@ -28,7 +28,7 @@ pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, Fau
 pub use gateway::{
     BegunTransaction, BoundName, ClusterDescription, CommittedTransaction, ElectionOutcome, EnsureOutcome,
     FetchRequest, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll, GroupProgress, GroupStart, GroupStats,
-    KeyRouting, MemberPosition, MoveGoal, NewMove, NewRecord, NewToken, NewTopic, NodeDescription, NodeOverview,
+    KeyRecords, KeyRouting, MemberPosition, MoveGoal, NewMove, NewRecord, NewToken, NewTopic, NodeDescription, NodeOverview,
     NodeReadiness, OffsetChange, PartialWrite, PartitionDescription, PartitionElection, PartitionLag, PartitionName,
     PartitionResult, PartitionStats, PendingProduce, Produce, ProduceError, ProduceOptions, ProduceResponse,
     ProposedMove, QuorumDescription, ReassignmentDescription, RecordError, RecordErrors, RecordField, RecordPlacement,
@@ -43,7 +43,7 @@ pub use gateway::{
 pub use idempotence::ProducerIdentity;
 pub use limits::{Incoming, Limit, LimitKind, LimitStatus, Permit, Permits};
 pub use node::config::{
-    BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, IDEMPOTENCY_MEMORY, PRODUCER_EXPIRATION,
+    BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, IDEMPOTENCY_MEMORY, KEY_INDEX_MEMORY, PRODUCER_EXPIRATION,
     REPAIR_BACKOFF, RETENTION_CHECK_INTERVAL,
 };
 pub use node::rates::{GroupPace, QueuePace, Rates, SAMPLE_INTERVAL, TopicReaders};
@@ -70,7 +70,7 @@ pub use tidegate_machines::transactions::{
 };
 pub use tidegate_model::cursor::{Gap, GapReason, LogPosition, ResumedCursor, TopicCursor};
 pub use tidegate_model::error::{
-    AbortReason, CommitError, Error, InvalidCursor, MemberError, QueueError, TransactionError,
+    AbortReason, CommitError, Error, InvalidCursor, KeyError, MemberError, QueueError, TransactionError,
 };
 pub use tidegate_model::metadata::image::{
     Growth, KafkaAddress, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage,
@@ -79,5 +79,6 @@ pub use tidegate_model::metadata::recent::RecentChange;
 pub use tidegate_model::security::principal::Principal;
 pub use tidegate_model::verification::{KafkaProducer, VerificationGuard};
 pub use tidegate_storage::FileRange;
+pub use tidegate_storage::keys::{KeyList, ListedKey};
 pub use tidegate_storage::ProducerDescription;
 pub use tidegate_types::Assignor;

@@ -364,6 +364,7 @@ impl Parts {
             producer_expiration: self.config.producer_expiration,
             repair_backoff: REPAIR_BACKOFF,
             idempotency_memory: self.config.idempotency_memory,
+            key_index_memory: self.config.key_index_memory,
         }
     }
 }

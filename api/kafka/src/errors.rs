@@ -91,6 +91,7 @@ fn translate(error: &Error) -> Kafka {
 
         Own::NotLeader | Own::LeaderUnavailable | Own::TopicRestoring => Kafka::NotLeaderOrFollower,
         Own::Starting | Own::Draining | Own::NodeLeaseExpired => Kafka::NotLeaderOrFollower,
+        Own::IndexBuilding => Kafka::NotLeaderOrFollower,
         Own::NotEnoughReplicas => Kafka::NotEnoughReplicas,
         Own::StorageFailed | Own::CorruptLog | Own::StorageFull | Own::TooManyOpenFiles => Kafka::KafkaStorageError,
         Own::WriteTimeout | Own::MetadataUnavailable | Own::Overloaded | Own::QuotaExceeded => Kafka::RequestTimedOut,

@@ -3,7 +3,7 @@
 use axum::http::HeaderValue;
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use serde_json::{Value, json};
-use tidegate_cluster::{CommitError, MemberError, TransactionError};
+use tidegate_cluster::{CommitError, KeyError, MemberError, TransactionError};
 use tidegate_model::error::{Difference, RangeReason};
 use tidegate_model::security::{AccessError, CredentialFault};
 use tidegate_types::suggest::nearest;
@@ -58,6 +58,13 @@ impl From<tidegate_cluster::Error> for ApiError {
             Error::ReassignmentNotFound | Error::ReassignmentInProgress(_) | Error::PartitionsAdded => problem,
             Error::Quorum(_) | Error::TooManyPartitions { .. } | Error::Cursor(_) => problem,
             Error::Transaction(error) => transaction_extras(problem, error),
+            Error::Key(KeyError::NoIndex | KeyError::Building) => problem,
+            Error::Key(KeyError::Misplaced { partition, offset }) => {
+                problem.with("partition", partition.get()).with("offset", offset.get())
+            }
+            Error::Key(KeyError::Changed { index, expected, key_end }) => {
+                problem.with("index", index).with("expected_key_end", expected.get()).with("key_end", key_end.get())
+            }
             Error::Commit(error) => commit_extras(problem, &error),
             Error::Member(error) => member_extras(problem, &error),
             Error::IdempotencyKeyReused | Error::UnknownProducerId(_) | Error::NotWritten => problem,

@@ -75,7 +75,7 @@ impl LiveCache {
     /// such a cache.
     pub(super) fn source(self: &Arc<Self>, log: LogHandle, selection: Selection) -> Arc<Source> {
         let key = (log.version(), selection.format);
-        let is_shared = selection.filter.is_none() && selection.only.is_none();
+        let is_shared = selection.filter.is_none() && selection.only.is_none() && log.key().is_none();
         let new = Arc::new(Source { log, selection, cache: Arc::clone(self), slots: Mutex::default() });
         if !is_shared {
             return new;
@@ -120,8 +120,9 @@ impl Source {
         gateway: &Gateway,
         start: Offset,
     ) -> Result<Option<Arc<Chunk>>, ApiError> {
-        let is_old =
-            |slot: &Slot| slot.get().and_then(Option::as_ref).is_some_and(|chunk| chunk.made.elapsed() >= AGE_MAX);
+        // A chunk that has not advanced was stopped by an open transaction, which may have ended since.
+        let is_outdated = |chunk: &Arc<Chunk>| chunk.made.elapsed() >= AGE_MAX || chunk.next <= start;
+        let is_old = |slot: &Slot| slot.get().and_then(Option::as_ref).is_some_and(is_outdated);
         let slot = Arc::clone(
             self.slots
                 .lock()

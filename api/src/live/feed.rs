@@ -9,12 +9,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use metrics::Gauge;
 use tidegate_cluster::{Gateway, LimitKind, Permit, Topic, TopicCursor};
-use tidegate_types::{ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
+use tidegate_model::security::Operation;
+use tidegate_types::{ErrorCode, Key, Offset, PartitionIndex, TopicId, TopicName};
 
 use super::chunk::{Credit, Format};
 use super::frames;
 use super::job::Job;
 use super::member::{Member, MemberEvent};
+use super::partitions::indexed_key;
 use super::reader::{Event, ReadOptions, Reader, Round};
 use super::schemas::{AckedFrame, AssignFrame, CaughtUpFrame, GapFrame};
 use super::start::{LiveStart, LogStart, RestoreGaps};
@@ -92,7 +94,9 @@ impl Feed {
         chosen: Option<BTreeSet<u32>>,
         from: LiveStart,
     ) -> Result<Self, ApiError> {
-        let start = from.resolve(&options.gateway, options.gateway.topic(topic)?, chosen).await?;
+        let topic = options.gateway.topic(topic)?;
+        let key = indexed_key(&options, &topic, chosen.as_ref(), &from);
+        let start = from.resolve(&options.gateway, topic, chosen, key.as_ref()).await?;
         let start = start.count_matches(&options.gateway, options.filter.as_ref()).await?;
         let id = start.topic.id;
         let name = start.topic.name.clone();
@@ -161,9 +165,8 @@ impl Feed {
         let options = self.reader.options.clone();
         let topic = Some(options.gateway.topic(name.as_str())?).filter(|topic| topic.id == *id);
         let chosen = to.offsets.is_none().then(|| self.reader.positions().map(|at| at.partition.get()).collect());
-        let start = to
-            .resolve(&options.gateway, topic.ok_or_else(|| ApiError::topic_not_found(name.as_str()))?, chosen)
-            .await?;
+        let topic = topic.ok_or_else(|| ApiError::topic_not_found(name.as_str()))?;
+        let start = to.resolve(&options.gateway, topic, chosen, self.key().cloned().as_ref()).await?;
         let start = start.count_matches(&options.gateway, options.filter.as_ref()).await?;
         let mut moved = start.logs.into_iter().peekable();
         let logs = self.reader.positions().enumerate().map(|(part, at)| {
@@ -189,12 +192,20 @@ impl Feed {
     pub(crate) fn check_permissions(&self) -> Result<(), ApiError> {
         let gateway = &self.reader.options.gateway;
         Ok(match &self.origin {
-            Origin::Topic { name, .. } => gateway.authorize_reading([name.as_str()]),
+            Origin::Topic { name, .. } => match self.key() {
+                Some(key) => gateway.authorize_key(Operation::Read, name.as_str(), key.as_bytes()),
+                None => gateway.authorize_reading([name.as_str()]),
+            },
             Origin::Group(member) => {
                 let topics = (0..self.reader.positions().len()).map(|part| self.reader.log(part).id().topic.as_str());
                 gateway.authorize_member(member.group(), topics)
             }
         }?)
+    }
+
+    /// The key that the subscription reads through a key index, if any.
+    fn key(&self) -> Option<&Key> {
+        (self.reader.positions().len() == 1).then(|| self.reader.log(0).key())?
     }
 
     pub(crate) fn member(&mut self) -> Option<&mut Member> {

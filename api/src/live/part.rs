@@ -61,6 +61,12 @@ impl PartitionReader {
         Ok(self.awaited.is_none())
     }
 
+    /// Moves the reader of a key past the offsets that are known to hold other keys. Returns whether it has moved.
+    pub(super) fn skip_other_keys(&mut self) -> bool {
+        let next = self.source.log.skip_other_keys(self.next);
+        std::mem::replace(&mut self.next, next) != next
+    }
+
     /// Whether the reader has read all records that were acknowledged before it started.
     pub(super) fn is_caught_up(&mut self) -> bool {
         if !self.is_target_final
@@ -69,7 +75,10 @@ impl PartitionReader {
             self.target = end;
             self.is_target_final = true;
         }
-        self.is_target_final && self.next >= self.target && self.awaited.or(self.rewound_from).is_none()
+        // A key is readable only up to its first record in an open transaction.
+        let log = &self.source.log;
+        let end = log.key().and_then(|_| log.readable().ok()).map_or(self.target, |readable| readable.end);
+        self.is_target_final && self.next >= self.target.min(end) && self.awaited.or(self.rewound_from).is_none()
     }
 
     /// Checks whether retention, truncation or compaction has removed records that affect this reader. If so, returns

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use tidegate_types::partitioner;
+use tidegate_cluster::Topic;
+use tidegate_model::security::{Operation, Resource};
+use tidegate_types::{Key, partitioner};
 
 use super::reader::ReadOptions;
+use super::start::LiveStart;
 use crate::error::ApiError;
 use crate::filter::Filter;
 
@@ -32,4 +35,25 @@ pub(crate) fn choose_partitions(
     };
     let partition = partitioner::partition_for_key(key.as_bytes(), options.gateway.topic(topic)?.partition_count());
     Ok(Some(BTreeSet::from([partition.get()])))
+}
+
+/// Returns the subscription's key if it is read through the topic's key index, and `None` if the log is scanned.
+pub(super) fn indexed_key(
+    options: &ReadOptions,
+    topic: &Topic,
+    chosen: Option<&BTreeSet<u32>>,
+    from: &LiveStart,
+) -> Option<Key> {
+    let gateway = &options.gateway;
+    let key = Key::new(options.filter.as_deref()?.key()?.as_bytes()).ok()?;
+    // A token that is restricted to keys cannot scan, so it gets the index's error.
+    if !gateway.may(Operation::Read, Resource::topic(topic.name.as_str())) {
+        return Some(key);
+    }
+
+    let partition = key.partition(topic.partition_count()).get();
+    let is_chosen = chosen.is_none_or(|chosen| chosen.contains(&partition))
+        && from.offsets.as_ref().is_none_or(|offsets| offsets.iter().any(|at| at.partition == partition));
+    // With the index, the number of scanned records would count the key's records that a token's filter hides.
+    (is_chosen && topic.check_key_index().is_ok() && gateway.read_filter().is_none()).then_some(key)
 }

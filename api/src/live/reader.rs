@@ -203,6 +203,10 @@ impl Reader {
                 continue;
             }
             let readable = part.source.log.readable()?;
+            if chunk.is_none() && part.skip_other_keys() && self.unreported.is_none() {
+                let timer = Box::pin(sleep_until((self.reported_at + PROGRESS_INTERVAL).into()));
+                self.unreported = Some(PendingProgress { part: index, timer });
+            }
             let has_values = self.snapshot.as_ref().is_none_or(|snapshot| snapshot.has_values(part.next));
             // A reader without credit gets one gap when it continues, not one for each deletion.
             if credit.records > 0

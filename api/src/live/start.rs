@@ -9,7 +9,7 @@ use serde::Deserialize;
 use tidegate_cluster::{
     Error, Gap, Gateway, InvalidCursor, LogHandle, LogPosition, ResumedCursor, StartPosition, Topic,
 };
-use tidegate_types::{Offset, PartitionIndex};
+use tidegate_types::{Key, Offset, PartitionIndex};
 use utoipa::ToSchema;
 
 use super::snapshot::Snapshot;
@@ -55,7 +55,7 @@ pub(crate) struct LiveStart {
 #[schema(example = json!({"partition": 3, "offset": 1042}))]
 pub(crate) struct LiveOffset {
     /// The partition.
-    partition: u32,
+    pub(super) partition: u32,
     /// The offset of the first record.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     offset: u64,
@@ -122,6 +122,24 @@ impl LogStart {
             (StartPoint::Start(start), None) => Ok(Self::at(log.clone(), log.resolve(start).await?)),
         }
     }
+
+    /// Opens a key's partition through the key index. With `is_state`, the reader starts at the key's value.
+    async fn open_key(gateway: &Gateway, topic: &Topic, key: &Key, from: StartPoint, is_state: bool) -> Result<Self, Error> {
+        let log = gateway.open_key_log(topic, key).await?;
+        let position = match from {
+            StartPoint::Start(_) if is_state => return Ok(Self::at(log.clone(), log.resolve_value().await?)),
+            StartPoint::Start(start) => return Ok(Self::at(log.clone(), log.resolve(start).await?)),
+            StartPoint::Cursor(position) => position,
+        };
+
+        // The tombstones of other keys do not concern this reader.
+        let mut start = Self::resumed(log, position)?;
+        let horizon = start.log.tombstone_horizon()?;
+        if horizon > start.next.max(start.tombstone_horizon) && start.log.has_key_before(start.next).await? {
+            start.tombstone_horizon = horizon;
+        }
+        Ok(start)
+    }
 }
 
 /// Where a subscription begins in one partition.
@@ -153,7 +171,8 @@ impl TopicStart {
         gateway: &Gateway,
         filter: Option<&Arc<Filter>>,
     ) -> Result<Self, ApiError> {
-        let Some((filter, count)) = filter.zip(self.tail) else { return Ok(self) };
+        let is_indexed = self.logs.iter().all(|start| start.log.key().is_some());
+        let Some((filter, count)) = filter.zip(self.tail).filter(|_| !is_indexed) else { return Ok(self) };
         let mut scan = TailScan::new(gateway, filter, count, self.logs.len());
         for start in &mut self.logs {
             let next = Box::pin(scan.start_of(&start.log)).await?;
@@ -205,7 +224,8 @@ impl LiveStart {
         Ok(plain.into_iter().flatten().next())
     }
 
-    /// Opens the partitions named by `cursor` or `offsets`, otherwise the partitions in `chosen`, otherwise all.
+    /// Opens the partitions named by `cursor` or `offsets`, otherwise the partitions in `chosen`, otherwise all. With
+    /// `key`, only that key is read, through the topic's key index.
     ///
     /// # Errors
     /// 400 `invalid-cursor`, 404 `partition-not-found`, 416 `offset-out-of-range`, 422 `validation-failed`, or the
@@ -214,9 +234,13 @@ impl LiveStart {
         self,
         gateway: &Gateway,
         topic: Arc<Topic>,
-        chosen: Option<BTreeSet<u32>>,
+        mut chosen: Option<BTreeSet<u32>>,
+        key: Option<&Key>,
     ) -> Result<TopicStart, ApiError> {
         let plain = self.plain_position()?;
+        if let Some(partition) = key.map(|key| key.partition(topic.partition_count()).get()) {
+            chosen = Some(BTreeSet::from([partition]));
+        }
 
         let mut cursor = None;
         let mut restore_gaps = RestoreGaps::default();
@@ -249,7 +273,8 @@ impl LiveStart {
         let otherwise = if cursor.is_some() { StartPosition::Offset(0) } else { StartPosition::Latest };
         let position = plain.unwrap_or(otherwise);
         let is_resumed = cursor.is_some_and(|cursor| cursor.is_in_state);
-        let snapshot = (is_resumed || self.at == Some(NamedStart::State)).then(|| Snapshot::new(is_resumed));
+        let is_state = self.at == Some(NamedStart::State);
+        let snapshot = ((is_resumed || is_state) && key.is_none()).then(|| Snapshot::new(is_resumed));
 
         let partitions = chosen.unwrap_or_else(|| (0..topic.partition_count()).collect());
         let has_leader = |partition: &u32| {
@@ -261,7 +286,10 @@ impl LiveStart {
         for partition in partitions {
             let start = StartPoint::Start(*offsets.get(&partition).unwrap_or(&position));
             let from = resumed.get(&partition).copied().map_or(start, StartPoint::Cursor);
-            let opened = LogStart::open(gateway, &topic, PartitionIndex::new(partition), from, may_await).await;
+            let opened = match key {
+                Some(key) => Box::pin(LogStart::open_key(gateway, &topic, key, from, is_state)).await,
+                None => LogStart::open(gateway, &topic, PartitionIndex::new(partition), from, may_await).await,
+            };
             logs.push(opened.map_err(|error| ApiError::from(error).with("partition", partition))?);
         }
         if logs.is_empty() {

@@ -4,6 +4,7 @@ pub mod caller;
 mod changes;
 mod compaction;
 mod health;
+mod keys;
 mod markers;
 mod orphans;
 pub mod peer_service;
@@ -49,7 +50,7 @@ use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
 use crate::replica_manager::{PartitionRegistry, RoleChanges};
 use crate::subscription::chunks::Chunks;
-use crate::subscription::{FetchContext, KeyIndexes};
+use crate::subscription::{FetchContext, KeyIndexes, KeyWatches};
 
 /// The dependencies from which a broker is started. Nothing else may write to the store while the broker runs.
 #[derive(Debug)]
@@ -97,6 +98,7 @@ struct Inner {
     transactions: Arc<Coordinators<TransactionCoordinator>>,
     markers: MarkerSender,
     key_indexes: KeyIndexes,
+    key_watches: KeyWatches,
     rates: Mutex<RateHistory>,
     recent_changes: Mutex<RecentChanges>,
     changes: Changes,
@@ -162,6 +164,7 @@ impl Broker {
             transactions,
             markers,
             key_indexes: KeyIndexes::default(),
+            key_watches: KeyWatches::default(),
             rates: Mutex::default(),
             recent_changes: Mutex::default(),
             changes: Changes::default(),
@@ -352,6 +355,11 @@ impl Broker {
     /// The in-memory indexes that map each record key to the offset of its latest record.
     pub(crate) fn key_indexes(&self) -> &KeyIndexes {
         &self.inner.key_indexes
+    }
+
+    /// The readers on this node that wait for a key's records.
+    pub(crate) fn key_watches(&self) -> &KeyWatches {
+        &self.inner.key_watches
     }
 
     /// The throughput samples of the last hour.

@@ -22,6 +22,7 @@ use crate::node::rates::NodeTraffic;
 use crate::partition::{Partition, PartitionOffsets};
 use crate::replica_manager::PartitionRegistry;
 use crate::stored::append::{AppendReceipt, Payload};
+use crate::stored::keys::{KeyBatches, KeyPosition, KeyRead};
 use crate::stored::{ReadOwner, ReadRange};
 
 /// Another node can ask a partition's leader to respond as soon as the partition's offsets change (a long poll). The
@@ -66,6 +67,13 @@ impl OwnPartitions {
                         Ok(Some((batches, next))) => encode(&Ok::<_, RemoteError>(Some(next)), &[batches]),
                         other => reply(other.map(|_| None::<Offset>)),
                     }
+                }
+                PartitionCall::ReadKey { of, generation, read } => match self.read_key(&of, generation, read).await {
+                    Ok(Some(found)) => encode(&Ok::<_, RemoteError>(Some(found.position)), &[found.batches]),
+                    other => reply(other.map(|_| None::<KeyPosition>)),
+                },
+                PartitionCall::ListKeys { of, range } => {
+                    reply(async { self.get(&of)?.list_keys(range, self.response_memory()).await }.await)
                 }
                 PartitionCall::Search { of, search: wanted, end } => {
                     reply(async { search(&*self.get(&of)?, wanted, end).await }.await)
@@ -157,6 +165,37 @@ impl OwnPartitions {
         if is_of(&self.get(of)?.offsets(), generation) { found } else { Err(Error::LeaderUnavailable) }
     }
 
+    async fn read_key(&self, of: &PartitionRef, generation: Generation, read: KeyRead) -> Result<Option<KeyBatches>, Error> {
+        let partition = self.get(of)?;
+        if partition.offsets().high_watermark < read.ends.high_watermark {
+            return Err(Error::LeaderUnavailable);
+        }
+        let read = KeyRead { max_bytes: read.max_bytes.min(READ_BYTES_MAX), ..read };
+        let found = partition.read_key(&read, self.response_memory()).await;
+        if is_of(&self.get(of)?.offsets(), generation) { found } else { Err(Error::LeaderUnavailable) }
+    }
+
+    /// Reads a key from this node's replica, like [`OwnPartitions::read_replica`].
+    pub(super) async fn read_replica_key(
+        &self,
+        of: &PartitionRef,
+        epoch: LeaderEpoch,
+        read: &KeyRead,
+        memory: &Limit,
+    ) -> Option<KeyBatches> {
+        let end = read.ends.high_watermark;
+        let replica = self.replica_with(of, epoch, end)?;
+        replica.key_index().filter(|index| index.end() >= end)?;
+        let found = replica.read_key(read, memory).await.ok()??;
+        replica.offsets().has_records(epoch, end).then_some(found)
+    }
+
+    /// This node's replica, if it has the same records below `end` as the leader of `epoch`.
+    fn replica_with(&self, of: &PartitionRef, epoch: LeaderEpoch, end: Offset) -> Option<Arc<Partition>> {
+        let replica = self.registry.replica(of.id, of.partition)?;
+        (replica.offsets().has_records(epoch, end) && !replica.may_have_deleted_values()).then_some(replica)
+    }
+
     /// Reads from this node's replica, to avoid a request to the leader. Returns `None` if the replica cannot serve the
     /// read.
     ///
@@ -171,10 +210,7 @@ impl OwnPartitions {
         memory: &Limit,
     ) -> Option<(Bytes, Offset)> {
         let to = markers_end.unwrap_or(range.to);
-        let replica = self
-            .registry
-            .replica(of.id, of.partition)
-            .filter(|replica| replica.offsets().has_records(epoch, to) && !replica.may_have_deleted_values())?;
+        let replica = self.replica_with(of, epoch, to)?;
         let found = replica.read::<Bytes>(range, memory).await.ok()??;
         let found = replica.offsets().has_records(epoch, to).then_some(found)?;
         if replica.offsets().role.refusal().is_some() {
@@ -212,7 +248,7 @@ impl OwnPartitions {
             match partition.reserve(bytes, self.request_memory()) {
                 Ok(mut slot) => {
                     slot.known_partitions = head.known_partitions;
-                    slot.expected_offset = head.expected_offset;
+                    slot.conditions = head.conditions.clone();
                     pending.push(slot.send(Payload::Batches(batches), bytes, head.acks));
                 }
                 Err(error) => {

@@ -17,7 +17,7 @@ use tidegate_model::error::Error;
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::tasks::spawn;
 use tidegate_types::producer_id::sequences_behind;
-use tidegate_types::{Limits, NodeId, Offset, ProducerSequence, RecordBatch};
+use tidegate_types::{Limits, NodeId, ProducerSequence, RecordBatch};
 use tokio::time::{Instant, timeout_at};
 
 use super::leaders::{LEADER_WAIT, Leaders, Retry};
@@ -25,7 +25,7 @@ use super::messages::{AppendHead, PartitionCall};
 use super::remote_error::RemoteError;
 use crate::limits::{Limit, LimitKind, Permit};
 use crate::partition::AppendSlot;
-use crate::stored::append::{Acks, AppendReceipt, AppendReply, Payload, PendingAppend, Redirect};
+use crate::stored::append::{Acks, AppendReceipt, AppendReply, Conditions, Payload, PendingAppend, Redirect};
 
 /// The maximum number of appends waiting to be forwarded from one node.
 const WAITING_MAX: usize = 65_536;
@@ -99,7 +99,7 @@ pub(crate) struct Forward {
     /// the client's request, so that the client still receives the error.
     deadline: Instant,
     known_partitions: Option<u32>,
-    expected_offset: Option<Offset>,
+    conditions: Conditions,
 }
 
 /// Capacity reserved for one append, either in a local partition or in a forwarding queue.
@@ -149,12 +149,11 @@ impl Attempts {
 }
 
 impl Slot {
-    /// Makes the append [conditional](crate::stored::append::Append::expected_offset): it is written only if the log
-    /// has reached `expected_offset` and has no record at or after it.
-    pub(crate) fn expecting(mut self, expected_offset: Option<Offset>) -> Self {
+    /// Makes the append conditional.
+    pub(crate) fn expecting(mut self, conditions: Conditions) -> Self {
         match &mut self {
-            Self::Local(slot) => slot.expected_offset = expected_offset,
-            Self::Queued(forward, _) => forward.expected_offset = expected_offset,
+            Self::Local(slot) => slot.conditions = conditions,
+            Self::Queued(forward, _) => forward.conditions = conditions,
         }
         self
     }
@@ -201,7 +200,7 @@ impl Forward {
             batches: batches.len(),
             are_copies,
             known_partitions: self.known_partitions,
-            expected_offset: self.expected_offset,
+            conditions: self.conditions,
         };
         let batches = batches.into_iter().map(RecordBatch::into_bytes).collect();
         let mut queues = self.queues.queues.lock();
@@ -229,8 +228,8 @@ impl Forward {
 }
 
 impl Redirect for Forward {
-    fn forward(self: Box<Self>, payload: Payload, bytes: usize, expected_offset: Option<Offset>, reply: AppendReply) {
-        Self { expected_offset, ..*self }.queue(payload, bytes, reply);
+    fn forward(self: Box<Self>, payload: Payload, bytes: usize, conditions: Conditions, reply: AppendReply) {
+        Self { conditions, ..*self }.queue(payload, bytes, reply);
     }
 }
 
@@ -295,7 +294,7 @@ impl AppendQueues {
             end,
             deadline: end - DEADLINE_MARGIN.min(timeout / 10),
             known_partitions,
-            expected_offset: None,
+            conditions: Conditions::default(),
         }
     }
 
@@ -357,7 +356,7 @@ impl AppendQueues {
         let timeout_ms = u32::try_from((end - Instant::now()).as_millis()).ok();
         let call = PartitionCall::Append {
             of: of.clone(),
-            appends: sending.iter().map(|queued| queued.head).collect(),
+            appends: sending.iter().map(|queued| queued.head.clone()).collect(),
             timeout_ms,
         };
         let batches: Vec<_> = sending.iter().flat_map(|queued| queued.batches.iter().cloned()).collect();

@@ -11,7 +11,7 @@ use tidegate_model::error::Error;
 use tidegate_model::log_state::{Generation, LogState, LogStates, PartitionRef, Seen};
 use tidegate_model::metadata::image::MetadataImage;
 use tidegate_model::metadata::quorum::MetadataQuorum;
-use tidegate_types::{LeaderEpoch, NodeId, Offset, Timestamp, TopicPartition};
+use tidegate_types::{Key, LeaderEpoch, NodeId, Offset, Timestamp, TopicPartition};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -23,6 +23,7 @@ use super::remote_error::RemoteError;
 use super::routed_log::{RoutedLog, RoutedLogs};
 use crate::limits::Limit;
 use crate::partition::{Found, Partition, PartitionOffsets};
+use crate::stored::keys::{KeyBatches, KeyRead, KeySelection};
 use crate::stored::{Batches, ReadRange};
 
 /// When a leader may have been replaced, a read asks the controller to confirm that this node's metadata is current.
@@ -334,6 +335,48 @@ impl Log {
         };
         let Some((batches, next)) = found else { return Ok(None) };
         Ok(Some(Found { batches: T::of_memory(batches).ok_or(Error::LeaderUnavailable)?, next, is_verified: false }))
+    }
+
+    /// Reads a key's records up to the log's current high watermark, and returns them with that high watermark; `None`
+    /// if the requested offset has been deleted. The records count against the `memory` limit.
+    ///
+    /// # Errors
+    /// As [`Partition::read_key`]; [`Error::LeaderUnavailable`] if no leader with a known high watermark responds.
+    pub(crate) async fn read_key(
+        &self,
+        key: &Key,
+        selection: KeySelection,
+        leaders: &Leaders,
+        memory: &Limit,
+    ) -> Result<Option<(KeyBatches, PartitionOffsets)>, Error> {
+        let generation = self.generation();
+        let mut retry = Retry::new();
+        loop {
+            let offsets = self.offsets();
+            let KeySelection { window, max_records, max_bytes } = selection;
+            let read = KeyRead { key: key.clone(), window, max_records, max_bytes, ends: offsets.readable_ends() };
+            let found = match self {
+                // A new leader may not know yet which records are acknowledged, and could return an outdated value.
+                _ if offsets.known_end().is_none() => Err(Error::LeaderUnavailable),
+                Self::Local(_) if !offsets.is_serving() => return Err(Error::LeaderUnavailable),
+                Self::Local(partition) => partition.read_key(&read, memory).await,
+                Self::Routed(log) => Box::pin(log.read_key(read, memory)).await,
+            };
+
+            match found {
+                _ if generation.is_none() || self.generation() != generation => return Err(Error::LeaderUnavailable),
+                Err(Error::LeaderUnavailable) if self.offsets() != offsets || retry.again(leaders).await => {}
+                found => return Ok(found?.map(|found| (found, offsets))),
+            }
+        }
+    }
+
+    /// Identifies this handle and its clones while one of them exists.
+    pub(crate) fn address(&self) -> usize {
+        match self {
+            Self::Local(partition) => Arc::as_ptr(partition).addr(),
+            Self::Routed(log) => Arc::as_ptr(log).addr(),
+        }
     }
 
     /// The offset at which the last `count` records before `end` start. Markers and aborted records are not counted.

@@ -17,12 +17,14 @@ use tidegate_model::error::Error;
 use tidegate_model::log_state::{Generation, PartitionRef};
 use tidegate_model::marker::Marker;
 use tidegate_storage::Isolation;
+use tidegate_storage::keys::KeyRange;
 use tidegate_types::{Offset, PartitionIndex, ProducerEpoch};
 
 use super::remote_error::RemoteError;
 use crate::peer::message::json;
 use crate::stored::ReadRange;
-use crate::stored::append::{Acks, BatchSequences};
+use crate::stored::append::{Acks, BatchSequences, Conditions};
+use crate::stored::keys::KeyRead;
 
 /// How long a leader may take to process a forwarded write that has no timeout of its own.
 pub(super) const WRITE_WAIT: Duration = Duration::from_secs(30);
@@ -56,6 +58,11 @@ pub(crate) enum PartitionCall {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         markers_end: Option<Offset>,
     },
+    /// Returns a key's records and their [position](crate::stored::keys::KeyPosition), or `null` if the requested
+    /// offset has been deleted.
+    ReadKey { of: PartitionRef, generation: Generation, read: KeyRead },
+    /// Returns one page of the partition's keys.
+    ListKeys { of: PartitionRef, range: KeyRange },
     /// Returns the offset at which the last `count` records before `end` start.
     Tail { of: PartitionRef, count: u64, end: Offset },
     /// Writes a transaction's commit or abort marker. Returns whether the marker ended an open transaction, and whether
@@ -132,7 +139,7 @@ pub(crate) enum Search {
 }
 
 /// The parameters of one append in a [`PartitionCall::Append`] request. Its batches follow the request's JSON.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct AppendHead {
     pub(super) acks: Acks,
     /// The number of batches in this append.
@@ -142,9 +149,8 @@ pub(crate) struct AppendHead {
     /// The topic's partition count as seen by the sender; see [`crate::stored::append::Append::known_partitions`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) known_partitions: Option<u32>,
-    /// The offset that a conditional append expects; see [`crate::stored::append::Append::expected_offset`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) expected_offset: Option<Offset>,
+    #[serde(flatten)]
+    pub(super) conditions: Conditions,
 }
 
 pub(super) fn encode(value: &impl Serialize, batches: &[Bytes]) -> Bytes {

@@ -1,7 +1,7 @@
 //! Encodes the error of a forwarded request, so that the forwarding node can return it to the client.
 
 use serde::{Deserialize, Serialize};
-use tidegate_model::error::{CommitError, Error, MemberError, QueueError, RangeReason, TransactionError};
+use tidegate_model::error::{CommitError, Error, KeyError, MemberError, QueueError, RangeReason, TransactionError};
 use tidegate_types::{ErrorCode, Offset};
 
 /// An error on the wire. Errors whose fields are visible to clients have their own variants, and all others are
@@ -39,6 +39,7 @@ pub(super) enum RemoteError {
     Member(MemberError),
     Commit(CommitError),
     Transaction(TransactionError),
+    Key(KeyError),
     Queue(QueueError),
     Other {
         code: String,
@@ -68,6 +69,7 @@ impl From<Error> for RemoteError {
             Error::Member(error) => Self::Member(error),
             Error::Commit(error) => Self::Commit(error),
             Error::Transaction(error) => Self::Transaction(error),
+            Error::Key(error) => Self::Key(error),
             Error::Queue(error) => Self::Queue(error),
             other => Self::Other { code: other.code().as_str().to_owned(), detail: other.to_string() },
         }
@@ -93,6 +95,7 @@ impl From<RemoteError> for Error {
             RemoteError::Member(error) => Self::Member(error),
             RemoteError::Commit(error) => Self::Commit(error),
             RemoteError::Transaction(error) => Self::Transaction(error),
+            RemoteError::Key(error) => Self::Key(error),
             RemoteError::Queue(error) => Self::Queue(error),
             RemoteError::Other { code, detail } => {
                 let code = ErrorCode::ALL.iter().copied().find(|known| known.as_str() == code);

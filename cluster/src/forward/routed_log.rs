@@ -14,6 +14,7 @@ use tidegate_model::error::Error;
 use tidegate_model::log_state::{Generation, LogState, PartitionRef};
 use tidegate_model::metadata::image::MetadataImage;
 use tidegate_model::tasks::spawn;
+use tidegate_storage::keys::KeyWindow;
 use tidegate_types::{NodeId, Offset, Timestamp, TopicPartition};
 use tokio::sync::watch;
 
@@ -21,6 +22,7 @@ use super::leaders::{Leaders, Retry, state_in};
 use super::messages::{PartitionCall, Search, markers_end};
 use crate::limits::Limit;
 use crate::partition::{PartitionOffsets, RoleChange};
+use crate::stored::keys::{KeyBatches, KeyPosition, KeyRead};
 use crate::stored::{Batches as _, ReadRange};
 
 /// While a partition's leader cannot open the partition's log, this node asks the leader again at this interval.
@@ -214,6 +216,37 @@ impl RoutedLog {
             }
             Err(Error::LeaderUnavailable)
         })
+    }
+
+    /// Makes one attempt to read a key: from this node's replica if that has the records, else from the leader.
+    pub(super) async fn read_key(&self, read: KeyRead, memory: &Limit) -> Result<Option<KeyBatches>, Error> {
+        let state = self.state();
+        let is_trimmed = |window| matches!(window, KeyWindow::From(from) if from < self.state().log_start);
+        let window = read.window;
+        if is_trimmed(window) {
+            return Ok(None);
+        }
+        // A follower trims its log after its leader, so it may still have the key's last record.
+        let is_current = |found: &KeyBatches| {
+            let KeyPosition { offsets, key_end, .. } = &found.position;
+            offsets.start >= state.log_start && (*key_end == Offset::ZERO || *key_end > state.log_start)
+        };
+        let found = self.leaders.own.read_replica_key(&self.of, state.epoch, &read, memory).await;
+        if let Some(found) = found.filter(is_current) {
+            return Ok(Some(found));
+        }
+
+        let call = PartitionCall::ReadKey { of: self.of.clone(), generation: state.generation(), read };
+        match self.leaders.call_once::<Option<KeyPosition>>(&self.of, call, &[]).await {
+            Ok((Some(position), batches)) => {
+                let permit = memory.admit(batches.len())?;
+                Ok(Some(KeyBatches { batches: batches.counted(permit), position }))
+            }
+            Ok((None, _)) if is_trimmed(window) => Ok(None),
+            // The watch task will deliver the new log start or the new epoch.
+            Ok((None, _)) | Err(Error::WriteTimeout) => Err(Error::LeaderUnavailable),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the in-sync follower that serves reads for this node's rack, which avoids traffic between racks. `None`

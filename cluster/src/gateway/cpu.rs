@@ -5,17 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidegate_model::error::Error;
-use tidegate_model::tasks::run_blocking;
 use tidegate_types::{Codec, StoredBatches};
 use tokio::time::Instant;
 
 use super::Gateway;
 use crate::limits::{LimitKind, Permits};
+use crate::stored::compute_on;
 
 /// The largest input, in bytes, that is processed on the calling thread. Larger jobs would delay other requests.
 const INLINE_BYTES: usize = 256 << 10;
-/// How long a CPU-intensive job waits for a worker thread before it fails.
-const THREAD_WAIT: Duration = Duration::from_secs(60);
 const DESCRIPTION_WAIT: Duration = Duration::from_secs(30);
 
 /// An estimate of the CPU time that a job needs.
@@ -67,16 +65,6 @@ impl Gateway {
             Work::Bytes(_) => LimitKind::Threads,
             Work::Heavy => LimitKind::Cores,
         };
-        // These permits are always acquired last and the job waits for nothing else, so the caller may hold any other
-        // permits without risking a deadlock.
-        let mut permit = Permits::default();
-        Box::pin(permit.wait(self.limit(kind), 1, Instant::now() + THREAD_WAIT)).await?;
-
-        let job = move || {
-            let _permit = permit;
-            job()
-        };
-        let done = run_blocking(job).await;
-        done.map_err(|error| Error::Internal(format!("a job on a worker thread did not finish: {error}")))
+        compute_on(self.limit(kind), job).await
     }
 }

@@ -61,6 +61,7 @@ pub use self::queues::settings::{QueueChange, QueueStart};
 pub use self::queues::share::ShareHeartbeat;
 pub use self::queues::work::{Job, ReceiveRequest, Received, RecordAck, Unsent};
 pub use self::read::fetch::FetchRequest;
+pub use self::read::keys::KeyRecords;
 pub use self::read::leader::{EpochOffset, LeaderError, LedPartition};
 pub use self::read::partition_read::{PartitionRead, ReadContent, ReadEnds, ReadPosition};
 pub use self::read::read_set::{ReadResponse, ReadSet, TopicKey, TopicRef};

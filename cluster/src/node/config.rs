@@ -48,6 +48,8 @@ pub struct BrokerConfig {
     /// The memory limit for producer state and idempotency keys in all partitions, in bytes
     /// (`idempotency.memory.bytes`).
     pub idempotency_memory: usize,
+    /// The memory limit for all key indexes, in bytes (`key.index.memory.bytes`).
+    pub key_index_memory: usize,
     /// The limit on compaction's combined reads and writes per second (`log.cleaner.io.max.bytes.per.second`).
     pub compaction_bytes_per_second: u64,
     /// The read rate of the background scan for damaged logs; 0 disables the scan (`log.scan.bytes.per.second`).
@@ -73,6 +75,9 @@ pub const PRODUCER_EXPIRATION: Duration = Duration::from_secs(86_400);
 
 /// The default memory limit for producer state and idempotency keys, in bytes.
 pub const IDEMPOTENCY_MEMORY: usize = 512 << 20;
+
+/// The default memory limit for all key indexes, in bytes.
+pub const KEY_INDEX_MEMORY: usize = 96 << 20;
 
 /// The default memory for the keys of the log that is being compacted, in bytes.
 pub const COMPACTION_MEMORY: usize = 128 << 20;

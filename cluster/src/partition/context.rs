@@ -6,8 +6,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tidegate_model::metadata::image::VersionedImage;
 use tidegate_storage::DiskPool;
-use tidegate_types::{Clock, TopicConfig, TopicName};
-use tokio::sync::watch;
+use tidegate_storage::keys::KeyIndexResources;
+use tidegate_types::{Clock, Limits, TopicConfig, TopicName};
+use tokio::sync::{Notify, watch};
 
 use super::counts::Counts;
 use super::limits::QueueSize;
@@ -43,6 +44,41 @@ pub(crate) struct PartitionContext {
     /// A counter that rises when a replica on this node becomes leader or follower. It wakes the tasks that wait for
     /// such a role change.
     pub(crate) role_changes: watch::Sender<u64>,
+    pub(crate) key_indexing: Arc<KeyIndexing>,
+}
+
+/// Connects the partitions with the task that maintains their key indexes.
+#[derive(Debug)]
+pub(crate) struct KeyIndexing {
+    pub(crate) resources: Arc<KeyIndexResources>,
+    /// Wakes the task.
+    pub(crate) wanted: Arc<Notify>,
+    /// Is notified when an index has been opened, has caught up a step, or has been flushed.
+    pub(crate) progress: watch::Sender<()>,
+    pub(crate) is_flushing: watch::Sender<bool>,
+}
+
+impl KeyIndexing {
+    pub(crate) fn new(memory_bytes: usize, limits: &Limits) -> Arc<Self> {
+        let wanted = Arc::new(Notify::new());
+        let wake = Arc::clone(&wanted);
+        let resources = KeyIndexResources::new(memory_bytes, limits.cached_files / 8, move || wake.notify_one());
+        Arc::new(Self { resources, wanted, progress: watch::Sender::new(()), is_flushing: watch::Sender::new(false) })
+    }
+
+    /// Whether the leaders of indexed partitions should delay their writes. They wait only for a running flush, so an
+    /// open transaction or a full disk makes an index fall behind, and does not stop the writes.
+    pub(super) fn delays_writes(&self) -> bool {
+        self.resources.is_nearly_full() && *self.is_flushing.borrow()
+    }
+
+    pub(super) async fn until_flushed(&self) {
+        let mut is_flushing = self.is_flushing.subscribe();
+        if self.delays_writes() {
+            // This cannot fail, because the sender is owned by `self`.
+            let _ = is_flushing.changed().await;
+        }
+    }
 }
 
 /// The topic's current config, for one partition.

@@ -6,6 +6,7 @@ use tidegate_model::error::Error;
 use tidegate_storage::{DiskPool, PartitionLog, WriteMode};
 use tokio::sync::{Notify, oneshot};
 
+use super::leader::KeyStates;
 use super::mailbox::Reply;
 use super::write_batch::WriteBatch;
 
@@ -13,6 +14,8 @@ use super::write_batch::WriteBatch;
 pub(super) enum JobOutcome {
     Written(Box<WriteBatch>, Result<(), Error>),
     Job(Reply),
+    /// The keys of conditional appends were looked up.
+    Keys(Box<KeyStates>),
     /// A background sync, which ran concurrently with later writes, has finished.
     Synced,
     Repaired(Result<(), tidegate_storage::Error>),

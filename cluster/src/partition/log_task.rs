@@ -23,24 +23,30 @@ use futures_util::future::OptionFuture;
 use tidegate_model::error::Error;
 use tidegate_model::metadata::election::LogEnd;
 use tidegate_model::metadata::image::NodeState;
-use tidegate_storage::{LogConfig, LogReader, PartitionLog};
+use tidegate_storage::{LogConfig, LogReader, PartitionLog, ReadMode};
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{Moment, NodeId, Offset, TopicConfig, TopicId, TopicPartition};
+use tidegate_types::{Key, Moment, NodeId, Offset, TopicConfig, TopicId, TopicPartition};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
 use super::context::PartitionContext;
 use super::directory_tasks::DirectoryTasks;
 use super::disk_faults::DiskFaults;
-use super::leader::{Leader, LeaderContext};
+use super::leader::{KeyStates, Leader, LeaderContext};
 use super::log_slot::{FinishedJob, JobOutcome, LogSlot};
 use super::mailbox::{Inbox, LogJob, Message, Receiver};
 use super::replication::hand_over::HandOver;
 use super::replication::high_watermark::PartitionOffsets;
 use super::replication::in_sync::InSyncContext;
 use super::role::Assignment;
+use super::write_batch::WriteBatch;
 use crate::faults::Reporter;
 use crate::idempotence::{FirstSequences, MemoryUsage};
+
+/// The number of keys that are looked up for one write. If there are more, the rest waits for the next write.
+const KEY_LOOKUPS_MAX: usize = 1_024;
+/// More keys than this are looked up on a disk thread, even if their pages are in memory.
+const INLINE_LOOKUPS_MAX: usize = 128;
 
 pub(super) struct LogTask {
     id: TopicPartition,
@@ -62,6 +68,8 @@ pub(super) struct LogTask {
     tasks: DirectoryTasks,
     /// When unsynced records have to be synced (`flush.ms`).
     flush_at: Option<Instant>,
+    /// Whether the queued appends wait for the flush of a key index.
+    is_delayed: bool,
     offsets: watch::Sender<PartitionOffsets>,
     closing: Vec<oneshot::Sender<Result<Offset, Error>>>,
 }
@@ -103,6 +111,7 @@ impl Receiver for LogTask {
                     let done = self.log.take_synced();
                     self.finish_job(done);
                 }
+                () = self.context.key_indexing.until_flushed(), if self.is_delayed => {}
                 () = inbox.wait(), if self.closing.is_empty() => self.receive(&inbox),
                 () = sleep_until(wake_at) => if is_busy { self.faults.stalled() },
             }
@@ -146,6 +155,7 @@ impl LogTask {
             memory,
             tasks,
             flush_at: None,
+            is_delayed: false,
             closing: Vec::new(),
         }
     }
@@ -226,6 +236,7 @@ impl LogTask {
     fn next_job(&mut self, mut log: Box<PartitionLog>) -> LogSlot {
         let instant = Instant::now();
         self.take_role(instant);
+        self.is_delayed = false;
         let is_due = self.next_wake_up(&log).is_some_and(|at| at <= instant);
         if !is_due && self.jobs.is_empty() && !self.leader.has_work() {
             return LogSlot::Idle(log);
@@ -245,19 +256,16 @@ impl LogTask {
             let run = |log: &mut PartitionLog| JobOutcome::Job((job.run)(Some(log)));
             return LogSlot::submit(&self.context.disk, &self.synced, log, sync, run);
         }
-        let image = Arc::clone(&self.context.metadata.borrow().image);
-        let topic = image.topic(self.id.topic.as_str());
-        let removed_end = topic.map(|topic| topic.history.removed_end(self.id.partition)).unwrap_or_default();
-        let context = LeaderContext {
-            config: &config,
-            bound_epochs: image.producers.bound_epochs(),
-            partition_count: topic.map_or(0, |topic| topic.partition_count()),
-            deleted_end: removed_end.max(self.reader.log_start()),
-            is_writable: log.is_writable(),
-            now: now.wall,
-            instant,
+        let mut write = match self.next_write(&log, now, instant) {
+            Ok(write) => Box::new(write),
+            Err(keys) => {
+                let load = move |log: &mut PartitionLog| {
+                    let states = KeyStates::load(log.key_index().map(Arc::as_ref), &keys, ReadMode::Blocking);
+                    JobOutcome::Keys(Box::new(states.unwrap_or_default()))
+                };
+                return LogSlot::submit(&self.context.disk, &self.synced, log, None, load);
+            }
         };
-        let mut write = Box::new(self.leader.next_write(&log, context));
         let is_flush_due = self.flush_at.is_some_and(|at| at <= instant);
         // With followers, a stalled sync has to count as a stalled job.
         let may_overlap = config.durability == Durability::Fsync && self.closing.is_empty() && self.is_sole_replica();
@@ -281,6 +289,41 @@ impl LogTask {
             }
             JobOutcome::Written(write, result)
         })
+    }
+
+    /// Lets the leader plan the next write. If a disk thread must first look up the keys of conditional appends, those
+    /// keys are returned as the error.
+    fn next_write(&mut self, log: &PartitionLog, now: Moment, instant: Instant) -> Result<WriteBatch, Vec<Key>> {
+        let index = log.key_index().map(Arc::as_ref);
+        self.is_delayed = index.is_some() && self.closing.is_empty() && self.context.key_indexing.delays_writes();
+        let image = Arc::clone(&self.context.metadata.borrow().image);
+        let topic = image.topic(self.id.topic.as_str());
+        let removed_end = topic.map(|topic| topic.history.removed_end(self.id.partition)).unwrap_or_default();
+        let context = LeaderContext {
+            config: &self.config,
+            bound_epochs: image.producers.bound_epochs(),
+            partition_count: topic.map_or(0, |topic| topic.partition_count()),
+            deleted_end: removed_end.max(self.reader.log_start()),
+            key_index: topic.and_then(|topic| topic.key_index_generation()),
+            is_delayed: self.is_delayed,
+            is_writable: log.is_writable(),
+            now: now.wall,
+            instant,
+        };
+
+        loop {
+            let keys = self.leader.wanted_keys(KEY_LOOKUPS_MAX);
+            if !keys.is_empty() && !self.is_delayed {
+                let states = (keys.len() <= INLINE_LOOKUPS_MAX).then(|| KeyStates::load(index, &keys, ReadMode::Cached));
+                self.leader.key_states = Some(Box::new(states.flatten().ok_or(keys)?));
+            }
+
+            // If every append was rejected, further ones may still wait for their keys.
+            let write = self.leader.next_write(log, context);
+            if !write.is_empty() || self.is_delayed || !self.leader.can_decide() {
+                return Ok(write);
+            }
+        }
     }
 
     /// Lets the followers copy the records up to `end`, which the leader has written but not yet synced. The high
@@ -313,6 +356,7 @@ impl LogTask {
     /// Takes the log back from the disk thread, and completes the finished appends and jobs.
     fn finish_job(&mut self, done: Option<FinishedJob>) {
         self.written = None;
+        self.leader.key_states = None;
         let Some(FinishedJob { mut log, done, synced }) = done else {
             // The disk thread panicked. What it has written is not known.
             self.log = LogSlot::Lost;
@@ -336,6 +380,10 @@ impl LogTask {
                 None
             }
             JobOutcome::Job(reply) => Some((reply, synced)),
+            JobOutcome::Keys(states) => {
+                self.leader.key_states = Some(states);
+                None
+            }
             JobOutcome::Synced | JobOutcome::Repaired(_) => None,
         };
         if has_detached_failed {

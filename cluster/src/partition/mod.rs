@@ -15,6 +15,7 @@
 //! | [`leader`], [`write_batch`] | what is written next, and when appends are acknowledged |
 //! | [`role`], [`replication`] | leading or following, and copying the leader's log |
 //! | [`markers`] | ending transactions |
+//! | [`keys`] | reads through the key index |
 //! | [`damage`] | reads that find a damaged replica |
 //! | [`context`], [`limits`] | what the partitions of a node share, and each partition's own limits |
 //! | [`replication::high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
@@ -28,6 +29,7 @@ mod counts;
 mod damage;
 mod directory_tasks;
 mod disk_faults;
+mod keys;
 mod leader;
 mod limits;
 mod log_slot;
@@ -44,9 +46,11 @@ mod write_batch;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use tidegate_model::error::Error;
 use tidegate_model::verification::{VerificationGuard, VerificationGuards};
+use tidegate_storage::keys::KeyIndex;
 use tidegate_storage::producer_state::SharedIdempotencyKeys;
 use tidegate_storage::{Compactor, LogReader, PartitionLog};
 use tidegate_types::{LeaderEpoch, Offset, TopicConfig, TopicPartition};
@@ -56,7 +60,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::compaction::CompactionFailure;
 use self::context::SharedConfig;
-pub(crate) use self::context::{PartitionContext, TopicContext};
+pub(crate) use self::context::{KeyIndexing, PartitionContext, TopicContext};
 pub(crate) use self::counts::Counts;
 pub(crate) use self::damage::Found;
 use self::directory_tasks::DirectoryTasks;
@@ -74,7 +78,7 @@ use crate::faults::{FaultKind, Reporter};
 use crate::idempotence::FirstSequences;
 use crate::limits::{Limit, Permits};
 use crate::stored::append::{
-    Acks, Append, AppendReceipt, AppendReply, BatchSequences, Payload, PendingAppend, Redirect,
+    Acks, Append, AppendReceipt, AppendReply, BatchSequences, Conditions, Payload, PendingAppend, Redirect,
 };
 
 /// The handle of an open partition.
@@ -90,6 +94,7 @@ pub(crate) struct Partition {
     reader: LogReader,
     compactor: Compactor,
     keys: SharedIdempotencyKeys,
+    key_index: ArcSwapOption<KeyIndex>,
     first_sequences: FirstSequences,
     /// The highest partition count of the topic that has been passed to an idempotency key lookup (`find_key`). A
     /// lookup with a higher count first waits for the disk write in progress, because that write may have been accepted
@@ -130,8 +135,7 @@ pub(crate) struct AppendSlot {
     is_in_order: bool,
     /// The topic's partition count when the records were routed; see [`Append::known_partitions`].
     pub(crate) known_partitions: Option<u32>,
-    /// The offset that a conditional append expects; see [`Append::expected_offset`].
-    pub(crate) expected_offset: Option<Offset>,
+    pub(crate) conditions: Conditions,
     /// The verification guard (KIP-890) of a transactional batch; see [`Append::guard`].
     pub(crate) guard: Option<VerificationGuard>,
 }
@@ -148,6 +152,7 @@ impl Partition {
         let reader = log.reader();
         let compactor = log.compactor();
         let keys = log.producers().keys().clone();
+        let key_index = ArcSwapOption::new(log.key_index().cloned());
         let tasks = DirectoryTasks::new();
         let task = Box::new(LogTask::new(
             id.clone(),
@@ -171,6 +176,7 @@ impl Partition {
             reader,
             compactor,
             keys,
+            key_index,
             first_sequences,
             checked_partitions: AtomicU32::new(0),
             context,
@@ -279,7 +285,7 @@ impl Partition {
             redirect: None,
             is_in_order: false,
             known_partitions: None,
-            expected_offset: None,
+            conditions: Conditions::default(),
             guard: None,
         })
     }
@@ -432,7 +438,7 @@ impl AppendSlot {
             redirect: self.redirect,
             is_in_order: self.is_in_order,
             known_partitions: self.known_partitions,
-            expected_offset: self.expected_offset,
+            conditions: self.conditions,
             guard: self.guard,
             ..Append::new(payload, bytes, reply)
         })));

@@ -46,6 +46,7 @@ impl Fixture {
         let store = Store::open(Arc::new(disk.clone()), Path::new("/data"), NodeId::new(1), Uuid::nil()).unwrap();
         let (log, _) = store.open_log(&id, TopicId::new(Uuid::nil()), config, clock.moment()).unwrap();
         let context = PartitionContext {
+            key_indexing: KeyIndexing::new(crate::KEY_INDEX_MEMORY, &tidegate_types::Limits::default()),
             disk: Arc::clone(&pool),
             clock: Arc::clone(&clock) as _,
             producer_expiration: Duration::from_secs(86_400),

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use tidegate_model::error::Error;
 use tidegate_storage::{PartitionLog, WriteMode};
-use tidegate_types::topic_config::TimestampType;
+use tidegate_types::topic_config::{KeyIndexMode, TimestampType};
 use tidegate_types::{BatchBuilder, LeaderEpoch, Offset, RecordBatch, SequencedBatch, Timestamp, TopicConfig, limits};
 use tokio::sync::Notify;
 
@@ -22,6 +22,10 @@ const WRITE_BYTES_MAX: usize = 4 << 20;
 
 /// The minimum size of a write whose sync may overlap with the next write. Overlapping a smaller write gains nothing.
 const OVERLAP_BYTES_MIN: usize = 64 << 10;
+
+/// The maximum size of a batch that several appends share in an indexed topic, where a read by key reads the whole batch
+/// for one record.
+const INDEXED_BYTES_MAX: usize = 16 << 10;
 
 /// The batches that one write appends to a log.
 #[derive(Debug)]
@@ -103,7 +107,7 @@ impl WriteBatch {
                 self.batches.push(builder.finish_for(producer));
             }
             Payload::Records { set, producer: None } => {
-                let batch_bytes_max = limits::COALESCE_BYTES_MAX.min(self.config.batch_bytes_max);
+                let batch_bytes_max = self.shared_bytes_max();
                 if self.shared.as_ref().is_some_and(|builder| builder.len() + set.bytes() > batch_bytes_max) {
                     self.finish_shared();
                 }
@@ -117,6 +121,11 @@ impl WriteBatch {
             Payload::Marker(_) => unreachable!("the leader makes the batch of a marker"),
         }
         Ok(())
+    }
+
+    fn shared_bytes_max(&self) -> usize {
+        let is_indexed = self.config.key_index != KeyIndexMode::None;
+        self.config.batch_bytes_max.min(if is_indexed { INDEXED_BYTES_MAX } else { limits::COALESCE_BYTES_MAX })
     }
 
     /// Adds an append that is acknowledged after the write, without waiting for a sync.

@@ -10,6 +10,7 @@ use tidegate_types::time::TimeBounds;
 use tidegate_types::{Offset, PartitionIndex, TopicId};
 use uuid::Uuid;
 
+use super::key_indexes::compactable_end;
 use super::registry::PartitionRegistry;
 use crate::faults::FaultKind;
 use crate::partition::{CompactionFailure, Partition};
@@ -63,7 +64,7 @@ impl PartitionRegistry {
             let policy = CompactionPolicy::from(&candidate.topic.config);
             let ratio = candidate.partition.compactor().compaction_due(
                 &policy,
-                candidate.partition.offsets().last_stable,
+                compactable_end(&candidate.topic, &candidate.partition),
                 now,
             )?;
             Some((ratio, candidate))
@@ -95,7 +96,7 @@ impl PartitionRegistry {
         let delete_retention_ms = topic.config.delete_retention_ms.saturating_add(latest.millis() - earliest.millis());
         let run = CompactionRun {
             policy: CompactionPolicy { tombstones_from, delete_retention_ms, ..CompactionPolicy::from(&topic.config) },
-            high_watermark: candidate.partition.offsets().last_stable,
+            high_watermark: compactable_end(topic, &candidate.partition),
             now: Moment { wall: earliest, ..self.context.clock.moment() },
             map_bytes: self.config.compaction_memory,
             io_bytes_per_second: self.config.compaction_bytes_per_second,

@@ -10,6 +10,7 @@
 //! | `journal` | syncing the segments whose records are in the journal |
 //! | [`roles`], `replication`, `session` | which node leads each partition, and the requests of followers |
 //! | `retention`, `compaction` | removing old records |
+//! | `key_indexes` | opening, flushing and merging the key indexes |
 //! | `reports`, `repair` | the ends of logs without a leader; damaged replicas |
 //! | `health`, `lag`, `stalls` | faults, free disk space, the lag of followers and stalls, for operators |
 //! | `capacity` | the limits on the number of partitions and on their open files |
@@ -20,6 +21,7 @@ mod checkpoints;
 mod compaction;
 mod health;
 mod journal;
+mod key_indexes;
 mod lag;
 mod reconcile;
 pub(crate) mod registry;
@@ -34,5 +36,6 @@ pub(crate) mod stalls;
 mod startup;
 
 pub(crate) use self::capacity::{PlannedPartitions, ReplicaCounts};
+pub(crate) use self::key_indexes::IndexedReplica;
 pub(crate) use self::registry::{Holds, PartitionRegistry};
 pub use self::roles::RoleChanges;

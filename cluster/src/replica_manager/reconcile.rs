@@ -16,6 +16,7 @@ use tidegate_model::tasks::{Running, run_blocking, spawn};
 use tidegate_storage::{NewLog, PartitionLog, RecoveryReport, RetiredLog};
 use tidegate_types::{PartitionIndex, TopicPartition};
 
+use super::key_indexes::key_index_config;
 use super::registry::{OpenTopic, PartitionRegistry, Slot, Slots, TopicSlots};
 use super::removal::remove_slowly;
 use crate::faults::FaultKind;
@@ -244,6 +245,7 @@ impl PartitionRegistry {
         let topic = Arc::clone(topic);
         let clock = Arc::clone(&self.context.clock);
         let image = Arc::clone(&self.metadata.borrow().image);
+        let resources = Arc::clone(&self.context.key_indexing.resources);
         let open = move || {
             // A failed deletion has left the offsets of an earlier topic with this name.
             if store.topic_of(&id).is_some_and(|owner| owner != topic.id && image.deleted_topics.contains(&owner)) {
@@ -254,6 +256,10 @@ impl PartitionRegistry {
             // a full disk.
             if let (RoleChange::Leading { epoch }, None) = (role, log.last_epoch()) {
                 log.begin_epoch(epoch)?;
+            }
+            // A new topic then accepts conditional appends at once. After a failure, the index is opened later.
+            if let Some(config) = key_index_config(&topic, id.partition) {
+                let _ = log.open_key_index(config, &resources);
             }
             Ok((log, report))
         };

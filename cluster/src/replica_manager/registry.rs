@@ -29,7 +29,7 @@ use crate::idempotence::MemoryLimit;
 use crate::limits::{Limit, LimitKind, NodeLimits};
 use crate::node::config::BrokerConfig;
 use crate::partition::replication::link::Links;
-use crate::partition::{Counts, Partition, PartitionContext, Proposals, SyncPacing};
+use crate::partition::{Counts, KeyIndexing, Partition, PartitionContext, Proposals, SyncPacing};
 use crate::peer::Transport;
 use crate::peer::message::NodeIdentity;
 
@@ -191,6 +191,7 @@ impl PartitionRegistry {
             limits,
             queue_size: (&config.limits).into(),
             role_changes: watch::Sender::new(0),
+            key_indexing: KeyIndexing::new(config.key_index_memory, &config.limits),
         };
         Ok(Arc::new(Self {
             config,

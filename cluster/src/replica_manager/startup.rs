@@ -50,6 +50,9 @@ impl PartitionRegistry {
         self.spawn(Self::watch_for_stalls);
         self.spawn(Self::retry_failed);
         self.spawn(Self::run_scans);
+        self.spawn(Self::maintain_key_indexes);
+        self.spawn(Self::merge_small_runs);
+        self.spawn(Self::merge_any_runs);
         Ok(())
     }
 

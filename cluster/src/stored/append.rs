@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 use tidegate_model::error::Error;
 use tidegate_model::marker::Marker;
 use tidegate_model::verification::VerificationGuard;
+use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{BatchBuilder, Offset, ProducerSequence, RecordBatch, RecordSet, Timestamp};
+use tidegate_types::{BatchBuilder, Key, Offset, ProducerSequence, RecordBatch, RecordSet, Timestamp};
 use tokio::sync::oneshot;
 
 use crate::limits::Permits;
@@ -78,6 +79,15 @@ impl Payload {
             Some(producer) => builder.finish_for(producer),
             None => builder.finish(),
         }]
+    }
+
+    /// An upper bound on the payload's size in the log.
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Records { set, .. } => set.bytes() + BATCH_HEADER_BYTES,
+            Self::Batches(batches) => batches.iter().map(RecordBatch::len).sum(),
+            Self::Marker(_) => 0,
+        }
     }
 
     /// The number of offsets that the payload takes.
@@ -166,6 +176,37 @@ pub(crate) type AppendResult = Result<Option<AppendReceipt>, Error>;
 /// request cannot be recognised.
 pub(crate) type BatchSequences = Vec<(ProducerSequence, u32)>;
 
+/// What the leader must check before it writes an append, apart from the producer's state.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Conditions {
+    /// The log must have reached this offset, and must have no record at or after it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) expected_offset: Option<Offset>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) keys: Vec<KeyCondition>,
+    /// The generation of the key index for which the records' keys were validated, if the topic had one. A leader
+    /// whose topic has another index rejects the append, because the check of the older records would miss it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key_index: Option<u32>,
+}
+
+impl Conditions {
+    /// Whether the append depends on the records in the log.
+    pub(crate) fn can_fail(&self) -> bool {
+        self.expected_offset.is_some() || !self.keys.is_empty()
+    }
+}
+
+/// Requires that a key has no record in another open transaction, and optionally that it ends at an offset.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct KeyCondition {
+    pub(crate) key: Key,
+    pub(crate) expected: Option<Offset>,
+    /// The index of the record in its request, for the error.
+    pub(crate) index: u32,
+}
+
 /// An append in the queue of a partition.
 #[derive(Debug)]
 pub(crate) struct Append {
@@ -182,8 +223,7 @@ pub(crate) struct Append {
     /// The topic's partition count when the records were routed. The count is given if adding partitions could send a
     /// retry to a different partition.
     pub(crate) known_partitions: Option<u32>,
-    /// Makes the append conditional: the log must have reached this offset, and must have no record at or after it.
-    pub(crate) expected_offset: Option<Offset>,
+    pub(crate) conditions: Conditions,
     /// For a transactional batch from a Kafka client, the proof that the coordinator has this partition in the open
     /// transaction (KIP-890).
     pub(crate) guard: Option<VerificationGuard>,
@@ -193,7 +233,7 @@ pub(crate) struct Append {
 
 /// Forwards an unwritten append to the next leader when this node loses the leadership.
 pub(crate) trait Redirect: std::fmt::Debug + Send {
-    fn forward(self: Box<Self>, payload: Payload, bytes: usize, expected_offset: Option<Offset>, reply: AppendReply);
+    fn forward(self: Box<Self>, payload: Payload, bytes: usize, conditions: Conditions, reply: AppendReply);
 }
 
 impl Append {
@@ -205,7 +245,7 @@ impl Append {
             was_buffered: false,
             is_in_order: false,
             known_partitions: None,
-            expected_offset: None,
+            conditions: Conditions::default(),
             guard: None,
             reply,
             redirect: None,
@@ -224,7 +264,7 @@ impl Append {
     /// `error`.
     pub(crate) fn turn_away(self, error: &Error) {
         match self.redirect.zip(self.payload) {
-            Some((redirect, payload)) => redirect.forward(payload, self.bytes, self.expected_offset, self.reply),
+            Some((redirect, payload)) => redirect.forward(payload, self.bytes, self.conditions, self.reply),
             None => self.reply.send(Err(error.clone())),
         }
     }
@@ -237,7 +277,7 @@ impl Append {
             was_buffered: false,
             is_in_order: false,
             known_partitions: None,
-            expected_offset: None,
+            conditions: Conditions::default(),
             guard: None,
             reply,
             redirect: None,

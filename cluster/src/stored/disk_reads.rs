@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use tidegate_model::error::Error;
-use tidegate_model::tasks::{PerNode, READ_THREADS_MAX, Running, run, run_read};
+use tidegate_model::tasks::{PerNode, READ_THREADS_MAX, Running, run, run_blocking, run_read};
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
@@ -49,6 +49,26 @@ impl ReadOwner {
         permits.wait(&self.sub_limit(), 1, Instant::now() + THREAD_WAIT).await?;
         run_read(read).await.map_err(|error| cancelled(&error))
     }
+}
+
+/// Runs a CPU-intensive `job` on a separate thread, with one permit of `threads`. Such permits are always acquired last
+/// and the job waits for nothing else, so the caller may hold any other permits without risking a deadlock.
+///
+/// # Errors
+/// [`Error::Overloaded`] if no thread becomes available in time; [`Error::Internal`] if the job panicked.
+pub(crate) async fn compute_on<T: Send + 'static>(
+    threads: &Limit,
+    job: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Error> {
+    let mut permit = Permits::default();
+    Box::pin(permit.wait(threads, 1, Instant::now() + THREAD_WAIT)).await?;
+
+    let job = move || {
+        let _permit = permit;
+        job()
+    };
+    let done = run_blocking(job).await;
+    done.map_err(|error| Error::Internal(format!("a job on a worker thread did not finish: {error}")))
 }
 
 fn cancelled(error: &JoinError) -> Error {

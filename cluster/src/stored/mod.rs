@@ -3,9 +3,10 @@
 pub mod append;
 mod disk_reads;
 mod file_ranges;
+pub(crate) mod keys;
 pub(crate) mod read;
 
-pub(crate) use self::disk_reads::ReadOwner;
+pub(crate) use self::disk_reads::{ReadOwner, compute_on};
 pub use self::disk_reads::start_read;
 pub use self::file_ranges::{FileRanges, Pieces};
 pub(crate) use self::read::{Batches, ReadRange, blocking, find, find_records, read};

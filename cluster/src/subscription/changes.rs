@@ -34,7 +34,11 @@ impl PartitionChanges {
     /// Reports changes of `partition` from now on. Read the partition's offsets after this call, or a change in between
     /// is missed.
     pub(super) fn add(&mut self, index: usize, partition: &Log) {
-        let mut offsets = partition.watch();
+        self.add_channel(index, partition.watch());
+    }
+
+    /// As [`PartitionChanges::add`], for a channel that reports only some of a partition's changes.
+    pub(super) fn add_channel(&mut self, index: usize, mut offsets: watch::Receiver<PartitionOffsets>) {
         offsets.mark_unchanged();
         self.idle.push(Watcher { index, offsets });
     }

@@ -8,21 +8,27 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use tidegate_model::cursor::LogPosition;
-use tidegate_model::error::{Error, InvalidCursor};
+use tidegate_model::error::{Error, InvalidCursor, KeyError};
 use tidegate_model::log_state::{Generation, Seen};
 use tidegate_model::metadata::history::TopicHistory;
 use tidegate_model::metadata::image::Topic;
 use tidegate_storage::Isolation;
-use tidegate_types::{Encoding, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use tidegate_storage::keys::KeyWindow;
+use tidegate_types::{BatchHeader, Encoding, Key, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
 use super::changes::PartitionChanges;
 use super::context::FetchContext;
 use super::fetched::ReadBound;
+use super::key_watch::KeyWatch;
 use super::position::{OffsetReset, StartPosition, resolve};
 use crate::forward::Log;
 use crate::limits::Limit;
 use crate::partition::Found;
 use crate::stored::ReadRange;
+use crate::stored::keys::{KeyBatches, KeyPosition, KeySelection};
+
+/// The maximum number of records that one read of a key returns.
+const KEY_RECORDS: u64 = 1_000;
 
 /// A cache key for data read from a log. Within one version, the record at an offset never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -51,6 +57,8 @@ pub struct LogHandle {
     history: Arc<TopicHistory>,
     /// The last leader's epoch, if the partition had no leader when the log was opened.
     opened_after: Option<LeaderEpoch>,
+    /// Set if the handle reads only the records of one key. Such a handle and its clones serve one reader.
+    key: Option<Arc<KeyWatch>>,
 }
 
 impl LogHandle {
@@ -74,7 +82,59 @@ impl LogHandle {
             holes,
             bound: ReadBound::LastStable,
         };
-        Self { partition, context, version, history, opened_after }
+        Self { partition, context, version, history, opened_after, key: None }
+    }
+
+    pub(crate) fn with_key(self, watch: KeyWatch) -> Self {
+        Self { key: Some(Arc::new(watch)), ..self }
+    }
+
+    /// The key whose records the handle reads, if it does not read all records.
+    pub fn key(&self) -> Option<&Key> {
+        self.key.as_deref().map(KeyWatch::key)
+    }
+
+    /// Returns the first offset from `next` on that may hold a record for this handle. An idle reader of a key stays
+    /// ahead of retention and compaction in this way, without reading anything.
+    pub fn skip_other_keys(&self, next: Offset) -> Offset {
+        self.key.as_ref().map_or(next, |watch| watch.skip(next))
+    }
+
+    /// Whether the handle's key has a record below `offset`. If so, a reader at `offset` has missed no tombstone,
+    /// because compaction removes a key's earlier records before its tombstone. False for a handle without a key.
+    ///
+    /// # Errors
+    /// As [`LogHandle::read`].
+    pub async fn has_key_before(&self, offset: Offset) -> Result<bool, Error> {
+        let Some(watch) = &self.key else { return Ok(false) };
+        let first = KeySelection::new(KeyWindow::From(self.partition.log_start()), 1, 1);
+        let found = self.read_key(watch, first, &self.context.memory).await?;
+        let header = found.and_then(|found| BatchHeader::parse(&found.batches).ok());
+        Ok(header.is_some_and(|header| header.first_offset() < offset))
+    }
+
+    /// The offset of the key's last record, or its readable end if the key has no value.
+    ///
+    /// # Errors
+    /// As [`LogHandle::read`]; [`KeyError::NoIndex`] for a handle without a key.
+    pub async fn resolve_value(&self) -> Result<Offset, Error> {
+        let KeyPosition { key_end, readable_end, .. } = self.key_tail(0).await?;
+        Ok(if key_end == Offset::ZERO { readable_end } else { key_end.saturating_sub(1) })
+    }
+
+    async fn key_tail(&self, count: u64) -> Result<KeyPosition, Error> {
+        let watch = self.key.as_ref().ok_or(KeyError::NoIndex)?;
+        let found = self.read_key(watch, KeySelection::new(KeyWindow::Last, count, 0), &self.context.memory).await?;
+        Ok(found.ok_or(Error::LeaderUnavailable)?.position)
+    }
+
+    async fn read_key(&self, watch: &KeyWatch, selection: KeySelection, memory: &Limit) -> Result<Option<KeyBatches>, Error> {
+        self.readable()?;
+        let found = Box::pin(self.partition.read_key(watch.key(), selection, &self.context.leaders, memory)).await;
+        Ok(found.map_err(|error| self.explain(error))?.map(|(found, offsets)| {
+            watch.note_readable(found.position.readable_end, offsets.high_watermark);
+            found
+        }))
     }
 
     /// Sets the handle's isolation level. By default, a handle reads only committed records.
@@ -174,7 +234,7 @@ impl LogHandle {
     }
 
     /// The offsets that can be read: from the log start to the last stable offset, or for uncommitted records to the
-    /// high watermark.
+    /// high watermark. For a key, they end where the key is known to have nothing more to read.
     ///
     /// # Errors
     /// [`Error::LeaderUnavailable`] if the log's version has changed since this handle was opened.
@@ -185,7 +245,7 @@ impl LogHandle {
         {
             return Err(self.explain(Error::LeaderUnavailable));
         }
-        Ok(start..self.version.bound.end(offsets))
+        Ok(start..self.key.as_ref().map_or(self.version.bound.end(offsets), |watch| watch.end()))
     }
 
     /// The end of [`LogHandle::readable`]. `None` while a new leader has not established its high watermark, because
@@ -203,6 +263,9 @@ impl LogHandle {
     /// depends on a high watermark that the leader has not established yet; or a disk error.
     pub async fn resolve(&self, position: StartPosition) -> Result<Offset, Error> {
         self.readable()?;
+        if let (Some(_), StartPosition::Tail(count)) = (&self.key, position) {
+            return Ok(self.key_tail(count).await?.offsets.start);
+        }
         match resolve(&self.partition, position, OffsetReset::Error, self.version.bound, self.context.clock.wall())
             .await
         {
@@ -222,6 +285,11 @@ impl LogHandle {
     pub async fn read(&self, from: Offset, max_bytes: usize, memory: &Limit) -> Result<Option<(Bytes, Offset)>, Error> {
         let hole = self.history.holes(self.version.partition, from).iter().find(|hole| hole.start > from);
         let end = self.readable()?.end.min(hole.map_or(Offset::MAX, |hole| hole.start));
+        if let Some(watch) = &self.key {
+            let found = self.read_key(watch, KeySelection::new(KeyWindow::From(from), KEY_RECORDS, max_bytes), memory);
+            let before_hole = |next: Offset| hole.map_or(next, |hole| next.min(hole.start));
+            return Ok(found.await?.map(|found| (found.batches, before_hole(found.position.offsets.end))));
+        }
         let range = ReadRange { from, to: end, max_bytes, isolation: self.version.bound.isolation() };
         let found = self.partition.read::<Bytes>(range, &self.context.leaders, memory).await;
         Ok(found.map_err(|error| self.explain(error))?.map(|Found { batches, next, .. }| (batches, next)))
@@ -248,7 +316,7 @@ pub struct LogChanges(PartitionChanges);
 impl LogChanges {
     /// Reports changes of `log` under `index` from now on.
     pub fn add(&mut self, index: usize, log: &LogHandle) {
-        self.0.add(index, &log.partition);
+        self.0.add_channel(index, log.key.as_ref().map_or_else(|| log.partition.watch(), |watch| watch.changes()));
     }
 
     /// Starts reporting changes of `log` under `index`, like [`LogChanges::add`].

@@ -15,6 +15,7 @@ pub mod fetch_wait;
 mod fetched;
 mod index_set;
 mod key_index;
+mod key_watch;
 mod log_handle;
 mod position;
 
@@ -34,6 +35,7 @@ pub use self::fetched::{FetchError, FetchLimits, Fetched, ReadBound};
 use self::index_set::IndexSet;
 pub(crate) use self::key_index::KeyIndexes;
 pub use self::key_index::LatestOffsets;
+pub(crate) use self::key_watch::{KeyWatch, KeyWatches};
 pub use self::log_handle::{LogChanges, LogHandle, LogVersion};
 pub use self::position::{OffsetLookup, OffsetQuery, OffsetReset, StartPosition};
 pub(crate) use self::position::{answer, resolve};

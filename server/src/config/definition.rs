@@ -150,6 +150,7 @@ pub const DEFINITIONS: &[Definition] = &[
     define("idempotency.memory.bytes", int(1 << 20, 1024 * GIB), "536870912", "Memory for the Idempotency-Keys and producers of all partitions, in bytes. A key needs about 48 bytes, a producer about 300. When the limit is exceeded, the partitions with the most entries remove their oldest ones within a minute."),
     define("insecure.listen", Kind::Boolean, "false", "Allows unauthenticated clients on an HTTP or Kafka listener that other machines can reach."),
     define("journal.bytes", int(0, 16 * GIB), "268435456", "Size of the journal (a write-ahead log) in bytes, capped at 1/64 of the disk. One sync of the journal makes small appends to all partitions durable. With 0, or less than 16384, each partition syncs its own file."),
+    define("key.index.memory.bytes", int(4096, 2 * GIB), "100663296", "Memory for the key indexes of all partitions, in bytes. Two thirds hold the latest entries until they are written to disk, and one third caches the indexes' files."),
     define("limit.body.bytes", int(1024, 33_554_432), "33554432", "Maximum size of a request body in bytes, both as received and after decompression."),
     define("limit.body.idle.timeout.ms", int(10, DAY_MS), "30000", "Maximum time without data in a request body, in ms."),
     define("limit.connections", int(1, 1_000_000), "20000", "Maximum number of open connections on the client listener and the Kafka listener together."),

@@ -105,6 +105,8 @@ pub struct Config {
     pub producer_expiration: Duration,
     /// Memory for producers and idempotency keys, in bytes.
     pub idempotency_memory: usize,
+    /// The memory limit for all key indexes, in bytes.
+    pub key_index_memory: usize,
     /// The free disk space in bytes below which the node rejects writes.
     pub min_free_bytes: u64,
     /// The size of the node's write-ahead log in bytes; 0 disables it.
@@ -192,6 +194,7 @@ impl Config {
             scan_pause: Duration::from_millis(values.number("log.scan.backoff.ms")),
             producer_expiration: Duration::from_millis(values.number("producer.id.expiration.ms")),
             idempotency_memory: values.number("idempotency.memory.bytes"),
+            key_index_memory: values.number("key.index.memory.bytes"),
             journal_bytes: values.number("journal.bytes"),
             min_free_bytes: values.number("log.min.free.bytes"),
             recovery_threads: values.number("num.recovery.threads.per.data.dir"),

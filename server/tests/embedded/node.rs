@@ -82,6 +82,7 @@ impl TestNode {
             repair_backoff: tidegate_cluster::REPAIR_BACKOFF,
             journal_bytes: 0,
             idempotency_memory: IDEMPOTENCY_MEMORY,
+            key_index_memory: tidegate_cluster::KEY_INDEX_MEMORY,
         };
         let clock = Arc::new(SystemClock::new());
         let quorum_door: Arc<dyn MetadataQuorum> = Arc::clone(&quorum) as _;

@@ -238,7 +238,7 @@ mod tests {
                 SegmentSummary { base: offset(base - offsets), bytes: *bytes, arrivals: Arrivals { first: 0, last: 0 } }
             }).collect();
             let end = segments.len() - 1;
-            let groups = groups(&segments, end, &policy());
+            let groups = groups(&segments, end, Timestamp::from_millis(0), &policy());
             prop_assert_eq!(groups.iter().cloned().flatten().collect::<Vec<_>>(), (0..end).collect::<Vec<_>>());
             let fits = |group: &Range<usize>| {
                 let bytes: u64 = segments[group.clone()].iter().map(|segment| segment.bytes).sum();

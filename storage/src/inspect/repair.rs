@@ -14,6 +14,7 @@ use super::journal::{JournalCheck, check_journal, empty_journal, replay_readable
 use super::partition::{PartitionCheck, check_partition};
 use super::repair_plan::{RebuiltIndex, RepairAction, RepairPlan, plan};
 use crate::Error;
+use crate::keys::remove_runs;
 use crate::compaction::finish_interrupted;
 use crate::files::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT, read_offsets, write_offsets};
 use crate::files::directory_identity::{check_format, read_identity};
@@ -167,6 +168,10 @@ impl Repair {
         let mut work = RepairRun { repair: self, plan, now, aside: None };
         // After the repair, the files are no longer those of the last clean shutdown.
         take_back_clean_stop(self.io.as_ref(), &self.root)?;
+        // The key index may list records that the repair removes. The node builds it again.
+        if !plan.actions.is_empty() && self.io.list(&plan.directory).is_ok() {
+            remove_runs(self.io.as_ref(), &plan.directory)?;
+        }
         for action in &plan.actions {
             work.act(action)?;
         }

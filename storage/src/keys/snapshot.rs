@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use tidegate_types::Offset;
 
 use super::entry::Entry;
@@ -13,7 +14,7 @@ use crate::reader::ReadMode;
 use crate::transactions::AbortedList;
 
 /// How far a query may read. Take these offsets before the query.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadableEnds {
     /// No transaction is open below this offset.
     pub last_stable: Offset,

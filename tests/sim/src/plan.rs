@@ -134,6 +134,7 @@ fn draw_broker_config(voters: u64) -> BrokerConfig {
         producer_expiration: tidegate_cluster::PRODUCER_EXPIRATION,
         repair_backoff: Duration::from_secs(2),
         idempotency_memory: tidegate_cluster::IDEMPOTENCY_MEMORY,
+        key_index_memory: if is_scenario() { 6 << 10 } else { pick(&[6 << 10, 24 << 10, 96 << 20]) },
         scan_bytes_per_second: 4 << 20,
         scan_pause: Duration::from_secs(15),
     }

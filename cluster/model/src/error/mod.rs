@@ -2,6 +2,7 @@
 //! distinguish.
 
 mod groups;
+mod keys;
 mod queues;
 mod transactions;
 
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use tidegate_types::{BatchError, ErrorCode, GroupId, NodeId, Offset, PartitionIndex, TopicName};
 
 pub use self::groups::{CommitError, MemberError};
+pub use self::keys::KeyError;
 pub use self::queues::QueueError;
 pub use self::transactions::{AbortReason, TransactionError};
 use crate::security::{AccessError, CredentialFault};
@@ -219,6 +221,9 @@ pub enum Error {
     /// A transactional request or a conditional append was rejected.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
+    /// A read by key or a write that is conditional on a key was rejected.
+    #[error(transparent)]
+    Key(#[from] KeyError),
     /// A queue operation was rejected.
     #[error(transparent)]
     Queue(#[from] QueueError),
@@ -310,6 +315,7 @@ impl Error {
             Self::Commit(CommitError::OffsetChanged { .. }) => ErrorCode::OffsetChanged,
             Self::Commit(CommitError::NotAssigned { .. }) => ErrorCode::PartitionNotAssigned,
             Self::Transaction(error) => error.code(),
+            Self::Key(error) => error.code(),
             Self::Queue(error) => error.code(),
             Self::QueueDiffers { .. } => ErrorCode::QueueDiffers,
             Self::Cursor(_) => ErrorCode::InvalidCursor,

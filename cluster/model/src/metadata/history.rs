@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 
 use super::growth::Growth;
+use super::key_index::{KeyIndexState, MisplacedRecords};
 
 /// The number of deleted topics whose last leader epoch is remembered, so that a new topic with the same name can start
 /// above that epoch.
@@ -42,6 +43,9 @@ pub struct TopicHistory {
     /// ranges that the restored backup lacked.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub removed: BTreeMap<PartitionIndex, Removed>,
+    /// Whether the records that are older than the topic's key index have been checked.
+    #[serde(skip_serializing_if = "KeyIndexState::is_initial")]
+    pub key_index: KeyIndexState,
 }
 
 fn is_zero(epoch: &LeaderEpoch) -> bool {
@@ -163,6 +167,12 @@ pub enum HistoryChange {
         partition: PartitionIndex,
         /// The last tombstone to be removed.
         last: Tombstone,
+    },
+    /// Reports that leaders have indexed their partitions, and whether they have found misplaced records.
+    CheckKeys {
+        /// See [`KeyIndexState::generation`].
+        generation: u32,
+        found: MisplacedRecords,
     },
 }
 

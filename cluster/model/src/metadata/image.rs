@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tidegate_types::cluster_config::ControllerConfig;
 use tidegate_types::group_config::{GroupConfig, ShareConfig};
+use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{
     ClusterId, Encoding, GroupId, NodeId, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName, cluster_config,
 };
@@ -20,6 +21,7 @@ pub use super::producers::{BoundEpochs, Producer, Producers};
 pub use super::producers::{owner_and_name, stored_name};
 use super::queue::{PARTITIONS_PER_QUEUE, QUEUES_MAX, QueueDefinition};
 pub use super::secret::ClusterSecret;
+use crate::error::KeyError;
 use crate::security::principal::Principal;
 use crate::security::{Accounts, AuditOutbox};
 use crate::user_limit::user_limit;
@@ -249,6 +251,30 @@ impl Topic {
     /// its backup.
     pub fn public_id(&self) -> TopicId {
         self.history.kept_id.unwrap_or(self.id)
+    }
+
+    /// The generation of the topic's key index; `None` if it has no index.
+    pub fn key_index_generation(&self) -> Option<u32> {
+        (self.config.key_index != KeyIndexMode::None).then_some(self.history.key_index.generation)
+    }
+
+    /// Whether the topic's replicas may have the files of a key index.
+    pub fn has_had_key_index(&self) -> bool {
+        self.history.key_index.generation > 0
+    }
+
+    /// Checks that the topic has a key index, and that the index has all records of each key.
+    ///
+    /// # Errors
+    /// [`KeyError`].
+    pub fn check_key_index(&self) -> Result<(), KeyError> {
+        self.key_index_generation().ok_or(KeyError::NoIndex)?;
+        let unchecked = &self.history.key_index.unchecked;
+        match unchecked.iter().find_map(|(partition, misplaced)| Some((*partition, (*misplaced)?))) {
+            Some((partition, offset)) => Err(KeyError::Misplaced { partition, offset }),
+            None if unchecked.is_empty() => Ok(()),
+            None => Err(KeyError::Building),
+        }
     }
 
     /// The number of partitions.

@@ -16,6 +16,7 @@
 //! | `partition`, `partition_list` | a topic's partitions, and an index of their replicas by node |
 //! | `growth` | a topic's earlier partition counts |
 //! | [`history`] | removed tombstones, and the logs from which a topic was restored |
+//! | [`key_index`] | whether a topic's key index can be used |
 //! | [`version`] | cluster versions |
 //! | [`producers`] | assigned producer ids, and the names that are bound to them |
 //! | [`queue`] | the definitions of queues |
@@ -26,6 +27,7 @@ pub mod election;
 mod growth;
 pub mod history;
 pub mod image;
+pub mod key_index;
 pub mod node;
 mod partition;
 mod partition_list;

@@ -108,6 +108,7 @@ fn config() -> BrokerConfig {
         repair_backoff: Duration::from_secs(36_000),
         journal_bytes: 0,
         idempotency_memory: IDEMPOTENCY_MEMORY,
+        key_index_memory: crate::KEY_INDEX_MEMORY,
     }
 }
 

@@ -193,6 +193,7 @@ impl Gateway {
 
         let acks = if guard.is_some() { Acks::All } else { acks };
         slot.guard = guard;
+        slot.conditions.key_index = topic.key_index_generation();
         let append = slot.send(Payload::Batches(vec![batch]), bytes, acks);
         Ok(QueuedBatch { log_start: partition.reader().log_start(), append, deadline })
     }
@@ -207,7 +208,7 @@ impl Checks {
 
         while let Some(sent) = self.unchecked.pop_front() {
             let WritableTopic(topic) = &sent.topic;
-            let rules = TopicRules::new(&topic.config, &self.gateway.broker.config().limits, now, bounds);
+            let rules = TopicRules::new(&topic.config, &self.gateway.broker.config().limits, now, bounds).with_index(topic);
             let mut batch = check(&sent, &rules, &image);
             if let Err(ProduceError::StoredRecords { errors, .. }) = &mut batch {
                 errors.listed.truncate(LISTED_ERRORS_MAX.saturating_sub(self.listed_errors).max(1));
@@ -229,7 +230,8 @@ fn check(sent: &SentBatch, rules: &TopicRules<'_>, image: &MetadataImage) -> Res
     let mut errors = RecordErrors::default();
     let transaction = sent.guard.as_ref().map(|guard| guard.holder().producer);
     let batch = RecordBatch::validate_in(transaction, &stored, true, |record| {
-        rules.check_from_kafka(record).map_err(|error| errors.keep(&stored, record, error))
+        let checked = rules.check_key(record.key, sent.partition).and_then(|()| rules.check_from_kafka(record));
+        checked.map_err(|error| errors.keep(&stored, record, error))
     });
     let batch = batch.map_err(|error| refused(0, error, errors))?;
 

@@ -4,6 +4,7 @@
 //! A request with an idempotency key or a sequence number may be a retry that was valid at its first attempt. If such a
 //! request fails validation, its partitions are first asked whether they already have the records.
 
+mod conditions;
 pub(super) mod error;
 pub(super) mod in_order;
 pub(super) mod options;
@@ -26,7 +27,7 @@ use tidegate_model::security::{AccessError, Identity};
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::record::Header;
 use tidegate_types::{
-    Limits, Offset, PartitionIndex, ProducerSequence, RecordBatch, RecordSet, RecordSetBuilder, Timestamp,
+    Limits, PartitionIndex, ProducerSequence, RecordBatch, RecordSet, RecordSetBuilder, Timestamp,
 };
 
 use self::error::ProduceError;
@@ -43,7 +44,7 @@ use super::topics::violation;
 use crate::forward::Slot;
 use crate::idempotence::{KeyScope, producer_of_key};
 use crate::partition::Partition;
-use crate::stored::append::{Acks, BatchSequences, Payload};
+use crate::stored::append::{Acks, BatchSequences, Conditions, Payload};
 
 /// A produce request whose records are being read. Nothing is written before [`Produce::submit`].
 #[derive(Debug)]
@@ -67,6 +68,7 @@ pub struct Produce<'g> {
     /// The size of the encoded records.
     encoded_bytes: usize,
     batches: StoredPart,
+    conditions: Conditions,
     errors: RecordErrors,
     /// The first error that applies to the request as a whole rather than to one record.
     refusal: Option<ProduceError>,
@@ -79,7 +81,7 @@ pub struct Produce<'g> {
 #[derive(Debug)]
 pub(super) struct CheckedRecords {
     pub(super) topic: Arc<Topic>,
-    pub(super) expected_offset: Option<Offset>,
+    pub(super) conditions: Conditions,
     /// One batch for each partition.
     pub(super) sets: Vec<(PartitionIndex, RecordSet)>,
     pub(super) placements: Vec<RecordPlacement>,
@@ -150,7 +152,7 @@ impl Gateway {
             .or_else(|| producer.as_ref().map(|producer| producer.keyless_partition(partition_count)));
         Ok(Produce {
             gateway: self,
-            rules: TopicRules::new(&topic.config, limits, self.broker.now(), self.clock().bounds()),
+            rules: TopicRules::new(&topic.config, limits, self.broker.now(), self.clock().bounds()).with_index(&topic),
             partitioner: Partitioner::new(options.partition, keyless, partition_count),
             parts: Vec::new(),
             places: Vec::new(),
@@ -158,6 +160,11 @@ impl Gateway {
             record_count: 0,
             encoded_bytes: 0,
             batches: StoredPart::default(),
+            conditions: Conditions {
+                expected_offset: options.expected_offset,
+                keys: Vec::new(),
+                key_index: topic.key_index_generation(),
+            },
             errors: RecordErrors::default(),
             refusal: None,
             is_final: false,
@@ -284,9 +291,10 @@ impl<'g> Produce<'g> {
         if let Some(refusal) = self.refusal() {
             return self.search(refusal, producer, sequences);
         }
+        self.check_conditions()?;
         let next_sequence = self.next_sequence(producer);
         let is_keyed = self.options.identity.is_key();
-        let depends_on_log = next_sequence.is_some() || self.options.expected_offset.is_some();
+        let depends_on_log = next_sequence.is_some() || self.conditions.can_fail();
         let leader_check = if depends_on_log { self.leader_check(&sequences) } else { None };
         let now = broker.clock().moment().wall;
         // With `acks=none` the request ends before its records are written, and the client may send the next one.
@@ -296,7 +304,7 @@ impl<'g> Produce<'g> {
         let known_partitions = self.options.routing.map(|routing| routing.known);
         let mut slots = Vec::with_capacity(self.parts.len().max(1));
         for (partition, payload) in payloads(self.parts, &sequences, self.batches, self.options.partition) {
-            let bytes = payload_bytes(&payload);
+            let bytes = payload.bytes();
             let forward = || broker.appends().to(PartitionRef::new(&self.topic, partition), timeout, known_partitions);
             let slot = match self.gateway.led_here(&self.topic, partition)? {
                 Some(open) => {
@@ -308,7 +316,7 @@ impl<'g> Produce<'g> {
                 }
                 None => forward().reserve(bytes, self.gateway.request_memory())?,
             };
-            slots.push((partition, slot.expecting(self.options.expected_offset), payload, bytes));
+            slots.push((partition, slot.expecting(self.conditions.clone()), payload, bytes));
         }
         let acks = self.options.acks;
         let appends =
@@ -329,7 +337,7 @@ impl<'g> Produce<'g> {
         let broker = Some(&self.gateway.broker).filter(|broker| !broker.leaders().is_alone())?.clone();
         let producer = sequences.iter().flatten().next().map(|(producer, _)| *producer);
         let sequences =
-            sequences.first().filter(|it| !it.is_empty() && self.options.expected_offset.is_some()).cloned();
+            sequences.first().filter(|it| !it.is_empty() && self.conditions.can_fail()).cloned();
         Some(Box::new(LeaderCheck { broker, topic: Arc::clone(&self.topic), sequences, producer }))
     }
 
@@ -349,8 +357,7 @@ impl<'g> Produce<'g> {
         }
 
         let sets = self.parts.into_iter().map(|part| (part.partition, part.set.finish())).collect();
-        let expected_offset = self.options.expected_offset;
-        Ok(CheckedRecords { topic: self.topic, expected_offset, sets, placements: self.records })
+        Ok(CheckedRecords { topic: self.topic, conditions: self.conditions, sets, placements: self.records })
     }
 
     /// The producer id, epoch and sequence of each batch for one partition. Empty if the request is not deduplicated.
@@ -427,7 +434,8 @@ impl<'g> Produce<'g> {
             self.refusal.get_or_insert(error);
             return Ok(unchecked);
         }
-        let timestamp = match self.rules.check(record.key.is_some(), record.timestamp) {
+        let checked = self.rules.check_key(record.key, self.parts[place].partition);
+        let timestamp = match checked.and_then(|()| self.rules.check(record.key.is_some(), record.timestamp)) {
             Ok(timestamp) => timestamp,
             Err(error) => {
                 self.note(error);
@@ -559,12 +567,4 @@ fn payloads(
         parts.into_iter().zip(sequences).map(|(part, sequences)| (part.partition, part.into_payload(sequences)));
     let stored = Some(stored.batches).filter(|batches| !batches.is_empty()).map(Payload::Batches);
     records.chain(partition.zip(stored))
-}
-
-fn payload_bytes(payload: &Payload) -> usize {
-    match payload {
-        Payload::Records { set, .. } => set.bytes() + BATCH_HEADER_BYTES,
-        Payload::Batches(batches) => batches.iter().map(RecordBatch::len).sum(),
-        Payload::Marker(_) => 0,
-    }
 }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tidegate_model::error::{Error, TransactionError};
+use tidegate_model::error::{Error, KeyError, TransactionError};
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::image::Topic;
-use tidegate_types::{PartitionIndex, ProducerSequence};
+use tidegate_types::{Offset, PartitionIndex, ProducerSequence};
 use tokio::time::{Instant, timeout_at};
 
 use super::error::{PartialWrite, ProduceError};
@@ -54,6 +54,8 @@ impl LeaderCheck {
             Error::SequenceGap { .. } => true,
             Error::OffsetMismatch { expected, end }
             | Error::Transaction(TransactionError::ConditionFailed { expected, records_end: end }) => expected > end,
+            // A key's end only rises, unless the key is deleted.
+            Error::Key(KeyError::Changed { expected, key_end, .. }) => expected > key_end || *expected == Offset::ZERO,
             _ => return Ok(results),
         };
         if !is_ahead_of_log && self.sequences.is_none() {
@@ -64,7 +66,7 @@ impl LeaderCheck {
         }
 
         let of = PartitionRef::new(&self.topic, *partition);
-        if let Some(sequences) = self.sequences.filter(|_| matches!(error, Error::Transaction(_))) {
+        if let Some(sequences) = self.sequences.filter(|_| matches!(error, Error::Transaction(_) | Error::Key(_))) {
             let found = search(&self.broker, vec![(of.clone(), sequences)], deadline).await;
             if !matches!(found[..], [(_, Err(Error::NotWritten))]) {
                 return Ok(found);
@@ -202,7 +204,7 @@ fn all_receipts(
 #[cfg(test)]
 mod tests {
     use tidegate_types::topic_config::Durability;
-    use tidegate_types::{ErrorCode, Offset};
+    use tidegate_types::ErrorCode;
 
     use super::*;
     use crate::stored::append::DuplicateStatus;

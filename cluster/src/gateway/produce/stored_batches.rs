@@ -85,10 +85,15 @@ impl Produce<'_> {
         let mut errors = RecordErrors::default();
         let validated = RecordBatch::validate(stored, keeps_producer, |record| {
             reader.decompressed += record_bytes(record);
-            let checked = self.rules.check_stored(record).and_then(|()| check_value(record).map_err(not_json));
+            let checked = self.check_stored_key(record).and_then(|()| self.rules.check_stored(record));
+            let checked = checked.and_then(|()| check_value(record).map_err(not_json));
             checked.map_err(|error| errors.keep(stored, record, error))
         });
         validated.map_err(|error| refused(batch, error, errors))
+    }
+
+    fn check_stored_key(&self, record: &Record<'_>) -> Result<(), RecordError> {
+        self.options.partition.map_or(Ok(()), |partition| self.rules.check_key(record.key, partition))
     }
 
     /// Derives the producer id, epoch and sequence that deduplicate the batch at `index` in a request with an
@@ -147,7 +152,9 @@ impl Produce<'_> {
             let mut errors = RecordErrors::default();
             let copy = RecordBatch::validate_copy(&stored, |record| {
                 reader.decompressed += record_bytes(record);
-                let checked = check_value(record).map_err(not_json);
+                // After a restore, the leaders check where the keys are.
+                let checked = if self.topic.history.is_restoring { Ok(()) } else { self.check_stored_key(record) };
+                let checked = checked.and_then(|()| check_value(record).map_err(not_json));
                 checked.map_err(|error| errors.keep(&stored, record, error))
             });
             copies.push(copy.map_err(|error| refused(copies.len(), error, errors))?);

@@ -4,12 +4,13 @@ use std::borrow::Cow;
 use std::fmt;
 use std::ops::RangeInclusive;
 
+use tidegate_model::metadata::image::Topic;
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::record::set::RecordError as LimitExceeded;
 use tidegate_types::record::{Header, Record};
 use tidegate_types::time::TimeBounds;
 use tidegate_types::topic_config::TimestampType;
-use tidegate_types::{Encoding, Limits, Offset, PartitionIndex, Timestamp, TopicConfig};
+use tidegate_types::{Encoding, InvalidKey, Key, Limits, Offset, PartitionIndex, Timestamp, TopicConfig, partitioner};
 
 /// The maximum number of record errors listed for one request. Further errors are only counted.
 const ERRORS_MAX: usize = 1_000;
@@ -63,8 +64,12 @@ pub enum RecordField {
 /// The validation rule that a rejected record violates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordRule {
-    /// The record has no key, but the topic is compacted.
+    /// The record has no key, but the topic is compacted or has a key index. A key index also rejects an empty key.
     KeyRequired,
+    /// The key is too long for the topic's key index.
+    KeyTooLongForIndex,
+    /// The topic has a key index, and the record is not in the partition that its key hashes to.
+    KeyMisplaced,
     /// The timestamp is further from the current time than the topic allows.
     TimestampOutOfRange,
     /// The timestamp is invalid under any topic config: it is negative, or too large to be represented exactly as a
@@ -104,7 +109,8 @@ impl RecordRule {
             Self::TimestampOutOfRange | Self::TimestampInvalid => "timestamp-out-of-range",
             Self::InvalidTimestamp => "invalid-timestamp",
             Self::InvalidKey => "invalid-key",
-            Self::KeyTooLong => "key-too-long",
+            Self::KeyTooLong | Self::KeyTooLongForIndex => "key-too-long",
+            Self::KeyMisplaced => "key-misplaced",
             Self::TooManyHeaders => "too-many-headers",
             Self::HeadersTooLong => "headers-too-long",
             Self::PartitionDiffers => "partition-differs",
@@ -120,7 +126,7 @@ impl RecordRule {
     /// Whether this rule depends on the topic's config or the current time. If so, a request that violates it now may
     /// be a retry of a write that was accepted earlier.
     pub(super) const fn depends_on_topic(self) -> bool {
-        matches!(self, Self::KeyRequired | Self::TimestampOutOfRange | Self::DelayTooLong)
+        matches!(self, Self::KeyRequired | Self::KeyTooLongForIndex | Self::KeyMisplaced | Self::TimestampOutOfRange | Self::DelayTooLong)
     }
 }
 
@@ -181,6 +187,8 @@ pub(super) struct TopicRules<'l> {
     timestamps: RangeInclusive<i64>,
     replaces_timestamps: bool,
     requires_keys: bool,
+    /// The topic's number of partitions, if it has a key index.
+    indexed_partitions: Option<u32>,
     /// The topic's maximum batch size, `max.message.bytes`.
     pub(super) batch_bytes_max: usize,
 }
@@ -200,8 +208,39 @@ impl<'l> TopicRules<'l> {
             timestamps: if replaces_timestamps { 0..=largest } else { earliest..=latest.min(largest) },
             replaces_timestamps,
             requires_keys: config.cleanup_policy.compact,
+            indexed_partitions: None,
             batch_bytes_max: config.batch_bytes_max,
         }
+    }
+
+    /// Adds the rules of the topic's key index, if it has one.
+    pub(super) fn with_index(self, topic: &Topic) -> Self {
+        Self { indexed_partitions: topic.key_index_generation().map(|_| topic.partition_count()), ..self }
+    }
+
+    /// Checks that the topic's key index, if it has one, can find a record with this key in `partition`.
+    #[inline]
+    pub(super) fn check_key(&self, key: Option<&[u8]>, partition: PartitionIndex) -> Result<(), RecordError> {
+        let Some(partition_count) = self.indexed_partitions else { return Ok(()) };
+        let key = key.unwrap_or_default();
+        if key.is_empty() {
+            let detail = "the topic has a key index, so every record needs a key that is not empty";
+            return Err(RecordError::new(RecordField::Key, RecordRule::KeyRequired, detail));
+        }
+        if !Key::is_valid(key) {
+            let detail = format!("the topic has a key index, so {}", InvalidKey(key.len()));
+            return Err(RecordError::new(RecordField::Key, RecordRule::KeyTooLongForIndex, detail));
+        }
+
+        let own = partitioner::partition_for_key(key, partition_count);
+        if own == partition {
+            return Ok(());
+        }
+        let detail = format!(
+            "the topic has a key index, so this key belongs in partition {own}, not {partition}; name no partition, \
+             or use Kafka's default partitioner (with librdkafka, set partitioner=murmur2_random)"
+        );
+        Err(RecordError::new(RecordField::Key, RecordRule::KeyMisplaced, detail))
     }
 
     /// If the record alone would exceed `max.message.bytes`, returns the size of the smallest batch that could hold it.

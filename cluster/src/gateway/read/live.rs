@@ -7,7 +7,7 @@ use tidegate_model::error::Error;
 use tidegate_model::metadata::image::Topic;
 use tidegate_types::{Offset, PartitionIndex, TopicPartition};
 
-use crate::forward::is_closed_log;
+use crate::forward::{Log, is_closed_log};
 use crate::gateway::topics::restore::check_restored;
 use crate::gateway::{Gateway, Work};
 use crate::limits::LimitKind;
@@ -44,12 +44,15 @@ impl Gateway {
     pub async fn open_log(&self, topic: &Topic, partition: PartitionIndex) -> Result<LogHandle, Error> {
         self.authorize_reading([topic.name.as_str()])?;
         check_restored(topic)?;
+        Ok(LogHandle::new(topic, self.follow(topic, partition).await?, None, Arc::clone(self.broker.fetch_context())))
+    }
+
+    pub(super) async fn follow(&self, topic: &Topic, partition: PartitionIndex) -> Result<Log, Error> {
         let id = TopicPartition { topic: topic.name.clone(), partition };
         if let Err(Error::LeaderUnavailable) = self.broker.partitions().leading(topic, partition) {
             self.broker.partitions().wait_for_partition(&id).await;
         }
-        let log = Box::pin(self.broker.logs().follow(&id)).await?;
-        Ok(LogHandle::new(topic, log, None, Arc::clone(self.broker.fetch_context())))
+        Box::pin(self.broker.logs().follow(&id)).await
     }
 
     /// As [`Gateway::open_log`], but returns a handle immediately even if the partition has no leader or its log is

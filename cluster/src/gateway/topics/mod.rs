@@ -14,6 +14,7 @@ use tidegate_model::error::{Difference, Error, Violation};
 use tidegate_model::log_state::{LogState, LogStates};
 use tidegate_model::metadata::command::{Command, CommandRejection};
 use tidegate_model::metadata::image::{MetadataImage, Topic};
+use tidegate_model::metadata::key_index::{KeyIndexConflict, settle_configs};
 use tidegate_model::security::principal::Principal;
 use tidegate_model::security::{Operation, Resource};
 use tidegate_types::{NodeId, Offset, PartitionIndex, TopicId, TopicName, json_pointer, limits, topic_config};
@@ -112,6 +113,7 @@ impl Gateway {
                 }
             }
             Err(CommandRejection::TopicExists) => Err(Error::TopicExists(new.name)),
+            Err(CommandRejection::KeyIndex(conflict)) => Err(key_index_violation(conflict)),
             Err(refused @ CommandRejection::CompactedDeadLetters) => {
                 Err(violation("/config/cleanup.policy", "compacted-topic", refused.to_string()))
             }
@@ -184,6 +186,7 @@ impl Gateway {
                 );
                 Err(violation("/partitions", "partitions-changed", detail))
             }
+            Err(CommandRejection::KeyIndex(conflict)) => Err(key_index_violation(conflict)),
             Err(refused @ CommandRejection::CompactedDeadLetters) => {
                 Err(violation("/config/cleanup.policy", "compacted-topic", refused.to_string()))
             }
@@ -247,6 +250,11 @@ impl Gateway {
         let count = added_partitions(partition_count, change.partitions)?.len();
         let (set, unset) = split_configs(change.config)?;
         self.check_chosen(chosen.as_ref(), count, topic.replication_factor)?;
+
+        let mut overrides = topic.overrides.clone();
+        overrides.retain(|name, _| !unset.contains(name));
+        overrides.extend(set.clone());
+        settle_configs(&mut overrides, Some(topic.config.key_index), count > 0).map_err(key_index_violation)?;
 
         let added = chosen.unwrap_or_else(|| self.place_replicas(Some(topic.id), count, topic.replication_factor));
         let planned = self.plan_replicas(&added, topic.owner.as_ref())?;
@@ -413,6 +421,10 @@ pub(super) fn config_violation(name: &str, detail: String) -> Error {
     violation(&format!("/config/{name}"), "invalid-config-value", detail)
 }
 
+fn key_index_violation(KeyIndexConflict { pointer, detail }: KeyIndexConflict) -> Error {
+    violation(&pointer, "key-index", detail)
+}
+
 fn check_partitions(partitions: u32) -> Result<(), Error> {
     if (1..=limits::PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {
         return Ok(());
@@ -471,7 +483,8 @@ fn check_new(new: &NewTopic, partitions: u32, replication_factor: u16, image: &M
         );
         return Err(violation("/replication_factor", "out-of-range", detail));
     }
-    new.config.iter().try_for_each(|(name, value)| check_config(name, value))
+    new.config.iter().try_for_each(|(name, value)| check_config(name, value))?;
+    settle_configs(&mut new.config.clone(), None, false).map_err(key_index_violation)
 }
 
 fn differences(wanted: &NewTopic, topic: &Topic, defaults: &BTreeMap<String, String>) -> Vec<Difference> {

@@ -91,7 +91,7 @@ impl PreparedStep {
         self.offsets.as_ref().is_some_and(PreparedOffsets::has_equal_cursors)
             && self.receipts.is_none()
             && !self.write.batches.is_empty()
-            && self.parts.iter().all(|part| part.expected_offset.is_none())
+            && self.parts.iter().all(|part| !part.conditions.can_fail())
     }
 }
 
@@ -128,10 +128,10 @@ impl TransactionStep {
     /// of all produce requests added so far.
     pub fn add_part(&mut self, produce: Produce<'_>) -> Result<(), ProduceError> {
         let mut part = produce.into_checked()?;
-        if part.expected_offset.is_some()
+        if part.conditions.expected_offset.is_some()
             && let Some(earlier) = self.parts.iter().find(|earlier| earlier.shares_a_partition(&part))
             // The earlier part's records would make the condition false, so that part checks it for both.
-            && part.expected_offset.take() != earlier.expected_offset
+            && part.conditions.expected_offset.take() != earlier.conditions.expected_offset
         {
             let detail = "two writes in this request go to the same partition but differ in expected_offset; give \
                           both the same value";
@@ -252,7 +252,7 @@ impl Gateway {
                     has_appended: false,
                     is_settled: true,
                 })?;
-                let slot = slot.expecting(part.expected_offset);
+                let slot = slot.expecting(part.conditions.of_partition(&part.topic, partition));
 
                 let mut batch = BatchBuilder::with_capacity(set.bytes());
                 batch.push(&set);

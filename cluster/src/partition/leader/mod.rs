@@ -7,20 +7,22 @@
 //!                └─ buffered <──┘ if earlier records from the producer are missing
 //! ```
 
+mod keys;
 mod transactions;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use tidegate_model::error::{Error, TransactionError};
+use tidegate_model::error::{Error, KeyError, TransactionError};
 use tidegate_model::marker::Marker;
 use tidegate_model::metadata::image::BoundEpochs;
 use tidegate_storage::PartitionLog;
 use tidegate_storage::producer_state::{PlannedState, SharedIdempotencyKeys};
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{LeaderEpoch, NodeId, Offset, RecordBatch, Timestamp, TopicConfig};
+use tidegate_types::{Key, LeaderEpoch, NodeId, Offset, RecordBatch, Timestamp, TopicConfig};
 use tokio::time::Instant;
 
+pub(super) use self::keys::KeyStates;
 use super::pending_acks::{PendingAcks, Rejection};
 use super::replication::high_watermark::{HighWatermark, PartitionOffsets};
 use super::replication::in_sync::{InSyncContext, Proposal};
@@ -38,6 +40,10 @@ pub(super) struct LeaderContext<'a> {
     pub(super) partition_count: u32,
     /// The offset after the last record that retention, compaction or a restore may have deleted.
     pub(super) deleted_end: Offset,
+    /// The generation of the topic's key index, if it has one.
+    pub(super) key_index: Option<u32>,
+    /// Whether the appends stay queued, because the key indexes need memory.
+    pub(super) is_delayed: bool,
     /// Whether the log accepts writes.
     pub(super) is_writable: bool,
     /// The time for records of `LogAppendTime` topics.
@@ -82,6 +88,8 @@ pub(super) struct Leader {
     /// restarted replica only after comparing its log with the logs of the other eligible replicas.
     lost: Option<LostRecords>,
     keys: SharedIdempotencyKeys,
+    /// The states of the keys that the next write needs; `None` until they are looked up.
+    pub(super) key_states: Option<Box<KeyStates>>,
 }
 
 impl Leader {
@@ -95,6 +103,7 @@ impl Leader {
             pending: PendingAcks::default(),
             high_watermark: HighWatermark::synced(durability, assignment, log.log_start(), log.log_end()),
             keys: log.producers().keys().clone(),
+            key_states: None,
         }
     }
 
@@ -203,6 +212,24 @@ impl Leader {
         self.high_watermark.review(review, !self.queue.is_empty())
     }
 
+    /// The keys whose states the first queued appends need. The list ends with the append that exceeds `count`.
+    pub(super) fn wanted_keys(&self, count: usize) -> Vec<Key> {
+        let mut keys = Vec::new();
+        for append in self.queue.iter().filter(|_| self.key_states.is_none() && self.can_decide()) {
+            if keys.len() >= count {
+                break;
+            }
+            keys.extend(append.conditions.keys.iter().map(|condition| condition.key.clone()));
+        }
+        keys
+    }
+
+    /// Whether appends are queued that [`Leader::next_write`] can take. Nothing can be acknowledged until the in-sync
+    /// replicas are confirmed. Appends stay queued meanwhile, so that they can still be redirected to the next leader.
+    pub(super) fn can_decide(&self) -> bool {
+        !self.queue.is_empty() && !self.high_watermark.awaits_confirmation()
+    }
+
     /// Builds the next disk write from the queued appends, until the write is full. Appends that need no write, such as
     /// duplicates and rejected appends, are completed. Any remaining appends stay queued for a later write.
     pub(super) fn next_write(&mut self, log: &PartitionLog, context: LeaderContext<'_>) -> WriteBatch {
@@ -214,12 +241,16 @@ impl Leader {
         let epoch = role.epoch().unwrap_or(LeaderEpoch::ZERO);
         let mut write = WriteBatch::new(log.log_end(), epoch, context.config, context.now);
         let mut state = log.producers().plan();
-        // Nothing can be acknowledged until the in-sync replicas are confirmed. Appends stay queued meanwhile, so that
-        // they can still be redirected to the next leader.
-        let is_waiting = self.high_watermark.awaits_confirmation();
-        while let Some(append) = self.queue.pop_front_if(|next| !is_waiting && write.has_room(next)) {
+        let is_waiting = context.is_delayed || !self.can_decide();
+        let is_known = |append: &Append, states: &Option<Box<KeyStates>>| {
+            append.conditions.keys.is_empty() || states.as_ref().is_some_and(|states| states.covers(append))
+        };
+        while let Some(append) =
+            self.queue.pop_front_if(|next| !is_waiting && write.has_room(next) && is_known(next, &self.key_states))
+        {
             self.decide(append, &mut write, &mut state, context);
         }
+        self.key_states = None;
         if write.is_empty() && !log.is_writable() {
             // Fail the duplicates whose originals will never be synced.
             self.sync_failed(log);
@@ -235,6 +266,7 @@ impl Leader {
         context: LeaderContext<'_>,
     ) {
         if let Some(Payload::Marker(marker)) = append.payload {
+            self.key_states = None;
             return match self.write_marker(marker, write, state, context) {
                 // An empty log has no offset that the high watermark could pass.
                 Ok(receipt) if write.end() == Offset::ZERO => append.reply.send(Ok(receipt)),
@@ -263,7 +295,9 @@ impl Leader {
                 return append.reply.send(Err(Error::PartitionsAdded));
             }
             // Check the condition only after deduplication, because a retry's original has made the condition false.
-            Decision::Write => match transactions::check(&append, state, context.deleted_end, write.end(), epoch) {
+            Decision::Write => match transactions::check(&append, state, context.deleted_end, write.end(), epoch)
+                .and_then(|()| keys::check(&append, context.key_index, self.key_states.as_deref()))
+            {
                 Ok(()) => return self.write(append, None, write, state, context),
                 Err(error) => return self.reject(append.reply, error, write.end()),
             },
@@ -361,6 +395,7 @@ impl Leader {
             batches.drain(..written);
         }
         let mut offset = write.end();
+        self.key_states.take_if(|states| states.note(&payload, offset).is_none());
         // If other records follow the written batches, the offsets of the request are not consecutive.
         let before: u64 = sequences[..written].iter().map(|(_, records)| u64::from(*records)).sum();
         let origin = if first.checked_add(before) == Some(offset) {
@@ -424,6 +459,7 @@ impl Leader {
                 | Error::SequenceGap { .. }
                 | Error::ProducerFenced { .. }
                 | Error::IdempotencyKeyReused
+                | Error::Key(KeyError::Changed { .. })
                 | Error::Transaction(TransactionError::ConditionFailed { .. })
         );
         let is_final = || self.high_watermark.get() >= log_end && self.offsets().is_confirmed;

@@ -67,6 +67,8 @@ impl Fixture {
 
     fn next_write(&mut self) -> WriteBatch {
         let context = LeaderContext {
+            key_index: None,
+            is_delayed: false,
             config: &std::sync::Arc::new(self.config.clone()),
             bound_epochs: &self.bound_epochs,
             partition_count: 2,

@@ -31,7 +31,7 @@ pub(super) fn check(
     if let Some(producer) = producer {
         check_batch(producer, append.guard.as_ref(), state)?;
     }
-    if let Some(expected) = append.expected_offset {
+    if let Some(expected) = append.conditions.expected_offset {
         check_condition(expected, producer.map(|producer| producer.id), state, deleted_end, log_end)
             .map_err(Error::Transaction)?;
     }

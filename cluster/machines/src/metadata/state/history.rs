@@ -6,10 +6,13 @@ use std::sync::Arc;
 use tidegate_model::metadata::command::CommandRejection;
 use tidegate_model::metadata::history::HistoryChange;
 use tidegate_model::metadata::image::Topic;
+use tidegate_model::metadata::key_index::settle_configs;
 use tidegate_storage::kv::MetadataKey;
+use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{LeaderEpoch, Timestamp, TopicId};
 
 use super::{Changes, MetadataState, set_leader_epochs};
+use crate::metadata::records;
 
 /// The upper limit for a leader epoch that is computed from the clock, as a number of elapsed seconds. The limit, about
 /// 34 years, is half of the range of epochs, so that a clock that is far ahead cannot use up the other half.
@@ -36,12 +39,35 @@ impl MetadataState {
         after_deleted
     }
 
+    /// Derives a new or changed topic's config from its overrides, and starts or ends its key index. `before` is the
+    /// topic's `key.index` before the change, and `None` for a new topic.
+    pub(super) fn configure(
+        &self,
+        topic: &mut Topic,
+        before: Option<KeyIndexMode>,
+        adds_partitions: bool,
+    ) -> Result<(), CommandRejection> {
+        settle_configs(&mut topic.overrides, before, adds_partitions)?;
+        topic.config = records::typed(&self.image.topic_defaults, &topic.overrides);
+        if topic.config.key_index == before.unwrap_or(KeyIndexMode::None) {
+            return Ok(());
+        }
+
+        let has_index = topic.config.key_index != KeyIndexMode::None;
+        let unchecked = if has_index && before.is_some() { topic.partition_count() } else { 0 };
+        let state = &mut Arc::make_mut(&mut topic.history).key_index;
+        state.generation = state.generation.saturating_add(has_index.into());
+        state.check_again(unchecked);
+        Ok(())
+    }
+
     pub(super) fn alter_history(
         &mut self,
         id: TopicId,
         change: &HistoryChange,
     ) -> Result<MetadataKey, CommandRejection> {
         let mut topic = Topic::clone(self.topic(id).ok_or(CommandRejection::TopicNotFound)?);
+        let indexed_partitions = topic.key_index_generation().map_or(0, |_| topic.partition_count());
         let history = Arc::make_mut(&mut topic.history);
 
         match change {
@@ -53,6 +79,8 @@ impl MetadataState {
             }
             HistoryChange::FinishRestore(saved) if history.is_restoring => {
                 history.is_restoring = false;
+                // The backup may have records that are older than its key index.
+                history.key_index.check_again(indexed_partitions);
                 history.sources = saved.logs.iter().filter(|log| log.id != id).cloned().collect();
                 history.restored_in = topic.partitions.iter().map(|partition| partition.leader_epoch).collect();
                 for (partition, removed) in &saved.removed {
@@ -64,6 +92,7 @@ impl MetadataState {
             }
             HistoryChange::FinishRestore(_) => {}
             HistoryChange::RemoveTombstones { partition, last } => history.remove_tombstones(*partition, *last),
+            HistoryChange::CheckKeys { generation, found } => history.key_index.note_checks(*generation, found),
         }
 
         self.put_topic(Arc::new(topic));

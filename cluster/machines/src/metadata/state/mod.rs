@@ -292,6 +292,7 @@ impl MetadataState {
             return Err(CommandRejection::TopicExists);
         }
         self.check_growth_of_queues(&topic, assignments.len())?;
+        self.configure(&mut topic, None, false)?;
         self.protect_dead_letters(&mut topic)?;
 
         let id = topic.id;
@@ -314,7 +315,8 @@ impl MetadataState {
     ) -> Result<(), CommandRejection> {
         let mut topic = Topic::clone(self.topic(id).ok_or(CommandRejection::TopicNotFound)?);
         change(&mut topic.overrides, set, unset);
-        topic.config = records::typed(&self.image.topic_defaults, &topic.overrides);
+        let before = Some(topic.config.key_index);
+        self.configure(&mut topic, before, !added.is_empty())?;
         self.protect_dead_letters(&mut topic)?;
         if !added.is_empty() {
             if topic.partition_count() != partition_count {

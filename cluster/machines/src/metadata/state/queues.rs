@@ -12,6 +12,11 @@ use crate::metadata::records;
 
 const POLICY: &str = "cleanup.policy";
 
+/// Compaction would delete dead letters, and a key index would reject those without a key.
+fn may_lose_dead_letters(topic: &Topic) -> bool {
+    topic.config.cleanup_policy.compact || topic.key_index_generation().is_some()
+}
+
 impl MetadataState {
     pub(super) fn put_queue(&mut self, queue: &QueueDefinition, changes: &mut Changes) -> Result<(), CommandRejection> {
         let follows = match self.image.queues.get(&queue.name) {
@@ -35,7 +40,7 @@ impl MetadataState {
         }
 
         let topic = topic.as_ref().and_then(|name| self.image.topic(name.as_str())).cloned();
-        if topic.as_ref().is_some_and(|topic| topic.config.cleanup_policy.compact) {
+        if topic.as_ref().is_some_and(|topic| may_lose_dead_letters(topic)) {
             return Err(CommandRejection::CompactedDeadLetters);
         }
 
@@ -78,7 +83,7 @@ impl MetadataState {
         let pinned = if policy.delete || policy.compact { "delete" } else { "" };
         topic.overrides.entry(POLICY.to_owned()).or_insert_with(|| pinned.to_owned());
         topic.config = records::typed(&self.image.topic_defaults, &topic.overrides);
-        if topic.config.cleanup_policy.compact { Err(CommandRejection::CompactedDeadLetters) } else { Ok(()) }
+        if may_lose_dead_letters(topic) { Err(CommandRejection::CompactedDeadLetters) } else { Ok(()) }
     }
 
     /// Checks that adding `added` partitions to a topic keeps the cluster's queues within their limit.

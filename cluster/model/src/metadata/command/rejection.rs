@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tidegate_types::{NodeId, PartitionIndex, TopicName};
 
+use crate::metadata::key_index::KeyIndexConflict;
 use crate::security::AccountRejection;
 
 /// Why a command was rejected.
@@ -117,12 +118,15 @@ pub enum CommandRejection {
          partitions; delete some queues, and retry"
     )]
     TooManyQueuePartitions,
-    /// The dead-letter topic of a queue would be compacted.
+    /// The dead-letter topic of a queue would be compacted, or would have a key index.
     #[error(
-        "a queue's dead-letter topic cannot be compacted, because compaction would delete dead letters; use \
-         cleanup.policy=delete for the dead-letter topic"
+        "a queue's dead-letter topic cannot be compacted or have a key index, because it must accept and keep every \
+         dead letter; use cleanup.policy=delete and key.index=none for the dead-letter topic"
     )]
     CompactedDeadLetters,
+    /// A topic's configs or partitions would conflict with its key index.
+    #[error(transparent)]
+    KeyIndex(#[from] KeyIndexConflict),
     /// Too many audit events are waiting in the metadata to be written to the audit topic.
     #[error("the audit outbox is full: too many events are waiting to be written to the audit topic")]
     AuditOutboxFull,
