@@ -46,7 +46,7 @@ pub struct FollowOptions {
     pub key: Option<String>,
     /// Whether to read only the partition that `key` hashes to. This misses records whose producer chose another
     /// partition, and records written while the topic had a different number of partitions.
-    pub key_partition: bool,
+    pub key_partition_only: bool,
     /// Only records for which this CEL expression is true.
     pub filter: Option<String>,
 }
@@ -104,7 +104,7 @@ impl Client {
     ///
     /// # Errors
     /// Same as [`Client::follow`] and [`Follower::next`]. Fails with `validation-failed` for an invalid expression, and
-    /// for `key_partition` without `key` or together with `partitions`.
+    /// for `key_partition_only` without `key` or together with `partitions`.
     pub async fn follow_with(&self, topic: &str, options: FollowOptions) -> Result<Follower, Error> {
         let from = match options.from {
             StartPosition::Earliest => json!({"at": "earliest"}),
@@ -180,8 +180,8 @@ impl Follower {
         if let Some(key) = &self.options.key {
             sub["key"] = key.as_str().into();
         }
-        if self.options.key_partition {
-            sub["key_partition"] = true.into();
+        if self.options.key_partition_only {
+            sub["key_partition_only"] = true.into();
         }
         if let Some(filter) = &self.options.filter {
             sub["filter"] = filter.as_str().into();

@@ -28,12 +28,12 @@ pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, Fau
 pub use gateway::{
     BegunTransaction, BoundName, ClusterDescription, CommittedTransaction, ElectionOutcome, EnsureOutcome,
     FetchRequest, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll, GroupProgress, GroupStart, GroupStats,
-    KeyRecords, KeyRouting, MemberPosition, MoveGoal, NewMove, NewRecord, NewToken, NewTopic, NodeDescription, NodeOverview,
-    NodeReadiness, OffsetChange, PartialWrite, PartitionDescription, PartitionElection, PartitionLag, PartitionName,
-    PartitionResult, PartitionStats, PendingProduce, Produce, ProduceError, ProduceOptions, ProduceResponse,
-    ProposedMove, QuorumDescription, ReassignmentDescription, RecordError, RecordErrors, RecordField, RecordPlacement,
-    RecordRule, RequestIdentity, ResetTarget, RetryBy, ReusableTicket, StepError, StepPart, TopicChange,
-    TopicDescription, TopicOverview, TopicStats, TransactionOptions, TransactionStep, Usage, Work,
+    KeyRecords, KeyRouting, MemberPosition, MoveGoal, NewMove, NewRecord, NewToken, NewTopic, NodeDescription,
+    NodeOverview, NodeReadiness, OffsetChange, PartialWrite, PartitionDescription, PartitionElection, PartitionLag,
+    PartitionName, PartitionResult, PartitionStats, PendingProduce, Produce, ProduceError, ProduceOptions,
+    ProduceResponse, ProposedMove, QuorumDescription, ReassignmentDescription, RecordError, RecordErrors, RecordField,
+    RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy, ReusableTicket, StepError, StepPart,
+    TopicChange, TopicDescription, TopicOverview, TopicStats, TransactionOptions, TransactionStep, Usage, Work,
 };
 pub use gateway::{
     ChangedQueue, DeadLetterPage, DeadLetterQuery, DeadLetters, FoundJob, Job, JobHandle, Peeked, PeekedDeadLetter,
@@ -43,8 +43,8 @@ pub use gateway::{
 pub use idempotence::ProducerIdentity;
 pub use limits::{Incoming, Limit, LimitKind, LimitStatus, Permit, Permits};
 pub use node::config::{
-    BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, IDEMPOTENCY_MEMORY, KEY_INDEX_MEMORY, PRODUCER_EXPIRATION,
-    REPAIR_BACKOFF, RETENTION_CHECK_INTERVAL,
+    BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, IDEMPOTENCY_MEMORY, KEY_INDEX_MEMORY,
+    PRODUCER_EXPIRATION, REPAIR_BACKOFF, RETENTION_CHECK_INTERVAL,
 };
 pub use node::rates::{GroupPace, QueuePace, Rates, SAMPLE_INTERVAL, TopicReaders};
 pub use node::steady_clock::SteadyClock;
@@ -79,6 +79,6 @@ pub use tidegate_model::metadata::recent::RecentChange;
 pub use tidegate_model::security::principal::Principal;
 pub use tidegate_model::verification::{KafkaProducer, VerificationGuard};
 pub use tidegate_storage::FileRange;
-pub use tidegate_storage::keys::{KeyList, ListedKey};
 pub use tidegate_storage::ProducerDescription;
+pub use tidegate_storage::keys::{KeyList, ListedKey};
 pub use tidegate_types::Assignor;

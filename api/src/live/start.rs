@@ -124,7 +124,13 @@ impl LogStart {
     }
 
     /// Opens a key's partition through the key index. With `is_state`, the reader starts at the key's value.
-    async fn open_key(gateway: &Gateway, topic: &Topic, key: &Key, from: StartPoint, is_state: bool) -> Result<Self, Error> {
+    async fn open_key(
+        gateway: &Gateway,
+        topic: &Topic,
+        key: &Key,
+        from: StartPoint,
+        is_state: bool,
+    ) -> Result<Self, Error> {
         let log = gateway.open_key_log(topic, key).await?;
         let position = match from {
             StartPoint::Start(_) if is_state => return Ok(Self::at(log.clone(), log.resolve_value().await?)),

@@ -234,7 +234,7 @@ with_filter_fields! {
         /// partition, and records written while the topic had a different number of partitions. Needs `key`, and cannot
         /// be combined with `partitions`.
         #[schema(nullable = false, default = false)]
-        pub(super) key_partition: Option<bool>,
+        pub(super) key_partition_only: Option<bool>,
         #[schema(value_type = LiveStart, required = false)]
         pub(super) from: Option<LiveStart>,
         #[schema(value_type = LiveCredit, required = false)]

@@ -67,7 +67,7 @@ impl SocketSettings {
         let options = self.options(frame.take_filter(), frame.encoding)?;
         let framing = self.framing(frame.sub, frame.max_records)?;
         let chosen = frame.partitions.map(|all| all.into_iter().collect());
-        let chosen = choose_partitions(&options, &frame.topic, chosen, frame.key_partition, '/')?;
+        let chosen = choose_partitions(&options, &frame.topic, chosen, frame.key_partition_only, '/')?;
         Feed::of_topic(options, framing, &frame.topic, chosen, frame.from.unwrap_or_default()).await
     }
 

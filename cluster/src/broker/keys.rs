@@ -50,7 +50,9 @@ impl Broker {
 
             for ((id, generation), found) in reports {
                 // A report that is lost is made again.
-                let _ = self.propose(Command::AlterHistory { id, change: HistoryChange::CheckKeys { generation, found } }).await;
+                let _ = self
+                    .propose(Command::AlterHistory { id, change: HistoryChange::CheckKeys { generation, found } })
+                    .await;
             }
             tokio::select! {
                 biased;
@@ -75,7 +77,8 @@ impl Broker {
                 let id = (replica.id(), offsets.role.epoch());
                 let done = before.get(&id).copied().unwrap_or(Offset::ZERO);
 
-                let end = replica.partition.reader().end_older_than(idle_ms, offsets.last_stable, self.clock().moment());
+                let end =
+                    replica.partition.reader().end_older_than(idle_ms, offsets.last_stable, self.clock().moment());
                 let expired = if end > done { self.expire_below(&replica, end).await } else { Ok(false) };
                 let is_complete = expired.unwrap_or_else(|error| {
                     tracing::debug!(partition = %replica.partition.id(), %error, "idle keys were not deleted");

@@ -165,7 +165,12 @@ impl OwnPartitions {
         if is_of(&self.get(of)?.offsets(), generation) { found } else { Err(Error::LeaderUnavailable) }
     }
 
-    async fn read_key(&self, of: &PartitionRef, generation: Generation, read: KeyRead) -> Result<Option<KeyBatches>, Error> {
+    async fn read_key(
+        &self,
+        of: &PartitionRef,
+        generation: Generation,
+        read: KeyRead,
+    ) -> Result<Option<KeyBatches>, Error> {
         let partition = self.get(of)?;
         if partition.offsets().high_watermark < read.ends.high_watermark {
             return Err(Error::LeaderUnavailable);

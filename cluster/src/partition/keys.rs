@@ -7,7 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidegate_model::error::{Error, KeyError};
 use tidegate_storage::ReadMode;
-use tidegate_storage::keys::{KeyIndex, KeyIndexConfig, KeyList, KeyOffsets, KeyRange, KeyWindow, LookupError, ReadableEnds};
+use tidegate_storage::keys::{
+    KeyIndex, KeyIndexConfig, KeyList, KeyOffsets, KeyRange, KeyWindow, LookupError, ReadableEnds,
+};
 use tidegate_types::{Codec, Key, Offset, StoredBatch};
 use tokio::time::{Instant, timeout_at};
 
@@ -74,8 +76,11 @@ impl Partition {
         let mut progress = self.context.key_indexing.progress.subscribe();
         loop {
             if let Some(index) = self.key_index() {
-                let mut result =
-                    if first_mode == ReadMode::Cached { query(&index, first_mode) } else { Err(LookupError::WouldBlock) };
+                let mut result = if first_mode == ReadMode::Cached {
+                    query(&index, first_mode)
+                } else {
+                    Err(LookupError::WouldBlock)
+                };
                 if matches!(result, Err(LookupError::WouldBlock)) {
                     let index = Arc::clone(&index);
                     let query = query.clone();
@@ -164,7 +169,12 @@ impl Partition {
 
     /// Copies the records at `offsets` that are in the batch of the first offset. Also returns how many of the offsets
     /// are done, and the size of the batch.
-    async fn copy_records(&self, key: &Key, offsets: &[Offset], memory: &Limit) -> Result<(Excerpt, usize, usize), Error> {
+    async fn copy_records(
+        &self,
+        key: &Key,
+        offsets: &[Offset],
+        memory: &Limit,
+    ) -> Result<(Excerpt, usize, usize), Error> {
         let range = ReadRange::uncommitted(offsets[0], offsets[0].next(), 1);
         let found = self.read::<Bytes>(range, memory).await?;
         let Some(Found { batches, next, is_verified }) = found.filter(|found| !found.batches.is_empty()) else {

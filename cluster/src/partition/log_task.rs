@@ -314,7 +314,8 @@ impl LogTask {
         loop {
             let keys = self.leader.wanted_keys(KEY_LOOKUPS_MAX);
             if !keys.is_empty() && !self.is_delayed {
-                let states = (keys.len() <= INLINE_LOOKUPS_MAX).then(|| KeyStates::load(index, &keys, ReadMode::Cached));
+                let states =
+                    (keys.len() <= INLINE_LOOKUPS_MAX).then(|| KeyStates::load(index, &keys, ReadMode::Cached));
                 self.leader.key_states = Some(Box::new(states.flatten().ok_or(keys)?));
             }
 

@@ -51,7 +51,8 @@ impl IndexedReplica {
 
     fn removed_records(&self) -> RemovedRecords {
         let log_start = self.partition.reader().log_start();
-        let compacted_end = self.topic.config.cleanup_policy.compact.then(|| self.partition.compactor().compacted_end());
+        let compacted_end =
+            self.topic.config.cleanup_policy.compact.then(|| self.partition.compactor().compacted_end());
         RemovedRecords {
             log_start,
             compacted_end: compacted_end.filter(|end| *end > log_start).unwrap_or(Offset::ZERO),
@@ -181,7 +182,10 @@ impl PartitionRegistry {
             return partition.set_key_index(replica.config()).await.map(|()| true);
         };
 
-        if flushes_all || index.is_flush_due() || (replica.topic.config.cleanup_policy.compact && index.delays_compaction()) {
+        if flushes_all
+            || index.is_flush_due()
+            || (replica.topic.config.cleanup_policy.compact && index.delays_compaction())
+        {
             index.freeze();
         }
         let last_stable = partition.offsets().last_stable;

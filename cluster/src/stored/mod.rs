@@ -6,7 +6,7 @@ mod file_ranges;
 pub(crate) mod keys;
 pub(crate) mod read;
 
-pub(crate) use self::disk_reads::{ReadOwner, compute_on};
 pub use self::disk_reads::start_read;
+pub(crate) use self::disk_reads::{ReadOwner, compute_on};
 pub use self::file_ranges::{FileRanges, Pieces};
 pub(crate) use self::read::{Batches, ReadRange, blocking, find, find_records, read};

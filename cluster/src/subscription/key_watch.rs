@@ -229,7 +229,8 @@ impl Task {
         let found = self.log.read::<Bytes>(range, &self.context.leaders, &self.context.memory).await?;
         let found = found.filter(|found| found.next > start).ok_or(Error::LeaderUnavailable)?;
 
-        let is_compressed = StoredBatches::new(found.batches.clone()).flatten().any(|it| it.header.codec() != Codec::None);
+        let is_compressed =
+            StoredBatches::new(found.batches.clone()).flatten().any(|it| it.header.codec() != Codec::None);
         let watched = Arc::clone(&self.watched);
         let search = move || search(&watched, found.batches, found.next.min(end));
         Ok(if is_compressed { Box::pin(compute_on(&self.cores, search)).await? } else { search() }?)
@@ -290,7 +291,11 @@ impl KeyWatch {
 impl Drop for KeyWatch {
     fn drop(&mut self) {
         let mut watched = self.watched.lock();
-        if watched.readers.get_mut(&self.key).is_some_and(|readers| readers.remove(&self.id).is_some() && readers.is_empty()) {
+        if watched
+            .readers
+            .get_mut(&self.key)
+            .is_some_and(|readers| readers.remove(&self.id).is_some() && readers.is_empty())
+        {
             watched.readers.remove(&self.key);
         }
     }

@@ -128,7 +128,12 @@ impl LogHandle {
         Ok(found.ok_or(Error::LeaderUnavailable)?.position)
     }
 
-    async fn read_key(&self, watch: &KeyWatch, selection: KeySelection, memory: &Limit) -> Result<Option<KeyBatches>, Error> {
+    async fn read_key(
+        &self,
+        watch: &KeyWatch,
+        selection: KeySelection,
+        memory: &Limit,
+    ) -> Result<Option<KeyBatches>, Error> {
         self.readable()?;
         let found = Box::pin(self.partition.read_key(watch.key(), selection, &self.context.leaders, memory)).await;
         Ok(found.map_err(|error| self.explain(error))?.map(|(found, offsets)| {

@@ -32,7 +32,7 @@ class FollowOptions(TypedDict, total=False):
     # Only records with this key are returned.
     key: str
     # Read only the partition that `key` hashes to. Records of the key in other partitions are missed.
-    key_partition: bool
+    key_partition_only: bool
     # A CEL expression. Only records for which it is true are returned.
     filter: str
     # End the loop once it has caught up and then received no record for this many seconds.
@@ -108,7 +108,7 @@ class Follower:
             "format": "ndjson",
             "partitions": None if partitions is None else ",".join(map(str, partitions)),
             "key": options.get("key"),
-            "key_partition": options.get("key_partition"),
+            "key_partition_only": options.get("key_partition_only"),
             "filter": options.get("filter"),
         }
 

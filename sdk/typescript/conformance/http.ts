@@ -45,7 +45,7 @@ export const overHttp: Cases = {
     equal(values(await follow({ timestamp: 2_000 })).sort(), [1, 2]);
     equal(values(await follow({ offset: 1, partitions: [home] })), [2]);
 
-    const ofKey = { offset: 0, key: 'a', keyPartition: true };
+    const ofKey = { offset: 0, key: 'a', keyPartitionOnly: true };
     const first = await follow(ofKey);
     equal(values(first), [0]);
     await tg.produce(topic, 3, { key: 'b', partition: home });

@@ -24,7 +24,7 @@ export type FollowOptions = {
   /** Only records with this key are returned. */
   key?: string;
   /** Read only the partition that `key` hashes to. Records of the key in other partitions are missed. */
-  keyPartition?: boolean;
+  keyPartitionOnly?: boolean;
   /** A CEL expression. Only records for which it is true are returned. */
   filter?: string;
   /** End the loop once it has caught up and then received no record for this long. */
@@ -48,7 +48,7 @@ export class Follower {
 
   constructor(private readonly settings: Settings, private readonly topic: string, private readonly options: FollowOptions) {
     checkOptions(options, [
-      'start', 'offset', 'timestamp', 'cursor', 'partitions', 'key', 'keyPartition', 'filter', 'idleTimeoutMs',
+      'start', 'offset', 'timestamp', 'cursor', 'partitions', 'key', 'keyPartitionOnly', 'filter', 'idleTimeoutMs',
       'signal', 'onGap',
     ]);
     this.cursor = options.cursor;
@@ -100,10 +100,10 @@ export class Follower {
 
   private async open(): Promise<ReadableStreamDefaultReader<string>> {
     const { settings, topic, cursor } = this;
-    const { start, offset, timestamp, partitions, key, keyPartition, filter } = this.options;
+    const { start, offset, timestamp, partitions, key, keyPartitionOnly, filter } = this.options;
     const { signal } = this.stop;
     // A cursor holds only a position, so every request repeats the conditions.
-    const conditions = { partitions: partitions?.join(','), key, key_partition: keyPartition, filter };
+    const conditions = { partitions: partitions?.join(','), key, key_partition_only: keyPartitionOnly, filter };
     const query = { format: 'ndjson', ...conditions, ...(cursor ? { cursor } : { at: start, offset, timestamp }) };
     const request = () => send(settings, STREAM, { path: { topic }, query, signal });
 

@@ -14,7 +14,6 @@ use super::journal::{JournalCheck, check_journal, empty_journal, replay_readable
 use super::partition::{PartitionCheck, check_partition};
 use super::repair_plan::{RebuiltIndex, RepairAction, RepairPlan, plan};
 use crate::Error;
-use crate::keys::remove_runs;
 use crate::compaction::finish_interrupted;
 use crate::files::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT, read_offsets, write_offsets};
 use crate::files::directory_identity::{check_format, read_identity};
@@ -22,6 +21,7 @@ use crate::files::partition_metadata::partition_of;
 use crate::files::segment_files::file_name;
 use crate::io::{Io, Lock};
 use crate::journal;
+use crate::keys::remove_runs;
 use crate::segment::ActiveSegment;
 use crate::segment::batch_scan::scan;
 use crate::segment::index::INDEX_INTERVAL_BYTES;

@@ -112,8 +112,9 @@ fn list(snapshot: &Snapshot, range: &KeyRange) -> Result<KeyList, LookupError> {
     }
 
     let has_more = |key: &[u8]| key.starts_with(&range.prefix);
-    let is_unfinished =
-        last_known.is_some() || !recent.is_empty() || cursors.iter().any(|it| it.item().is_some_and(|it| has_more(it.key)));
+    let is_unfinished = last_known.is_some()
+        || !recent.is_empty()
+        || cursors.iter().any(|it| it.item().is_some_and(|it| has_more(it.key)));
     list.next = Key::new(&key).ok().filter(|_| is_unfinished);
     Ok(list)
 }

@@ -43,7 +43,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 use tidegate_types::batch::Records;
-use tidegate_types::{BatchError, BatchHeader, Key, Offset, PartitionIndex, SequencedBatch, StoredBatches, partitioner};
+use tidegate_types::{
+    BatchError, BatchHeader, Key, Offset, PartitionIndex, SequencedBatch, StoredBatches, partitioner,
+};
 
 use self::entry::Entry;
 pub use self::listing::{KeyList, KeyRange, ListedKey};
@@ -187,7 +189,8 @@ impl KeyIndex {
     pub fn catch_up(&self) -> Result<bool, Error> {
         let before = self.end();
         let log_end = self.log_end();
-        if before >= log_end || self.is_closed() || !self.resources.has_room(self.tables.load().active.read().memory()) {
+        if before >= log_end || self.is_closed() || !self.resources.has_room(self.tables.load().active.read().memory())
+        {
             return Ok(false);
         }
 

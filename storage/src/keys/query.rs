@@ -90,11 +90,21 @@ impl KeyIndex {
         self.config.keeps_history && entry.is_tombstone()
     }
 
-    fn last_offsets(&self, snapshot: &Snapshot, key: &[u8], end: Offset, count: usize) -> Result<Vec<Offset>, LookupError> {
+    fn last_offsets(
+        &self,
+        snapshot: &Snapshot,
+        key: &[u8],
+        end: Offset,
+        count: usize,
+    ) -> Result<Vec<Offset>, LookupError> {
         let mut offsets = Vec::new();
         snapshot.visit_backwards(key, end, |entry| {
             offsets.push(entry.offset());
-            if offsets.len() >= count || self.hides_earlier(entry) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if offsets.len() >= count || self.hides_earlier(entry) {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
         })?;
 
         offsets.truncate(count);

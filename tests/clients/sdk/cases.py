@@ -298,7 +298,7 @@ class Cases(unittest.TestCase):
         self.assertEqual(values(timestamp=2_000), [1, 2])
         self.assertEqual(values(offset=1, partitions=[home]), [2])
 
-        of_key = {"offset": 0, "key": "a", "key_partition": True}
+        of_key = {"offset": 0, "key": "a", "key_partition_only": True}
         [first] = follow(**of_key)
         self.tg.produce(topic, 3, key="b", partition=home)
         self.tg.produce(topic, 4, key="a")

@@ -142,20 +142,20 @@ fn scatter_key(site: &Site) -> u32 {
     tidegate_types::partitioner::partition_for_key(b"a", 3).get()
 }
 
-/// With `key_partition`, a stream reads only the partition that its key hashes to, also after it resumes.
+/// With `key_partition_only`, a stream reads only the partition that its key hashes to, also after it resumes.
 #[test]
 fn key_partition_reads_one_partition() {
     let site = Site::new(3);
     let home = u64::from(scatter_key(&site));
-    assert_eq!(streamed(&site, "at=earliest&key=a&key_partition=false"), [0, 1, 2]);
-    assert_eq!(streamed(&site, "at=earliest&key=a&key_partition=true"), [home]);
-    let mut socket = site.subscribe(&json!({"from": {"at": "earliest"}, "key": "a", "key_partition": true}));
+    assert_eq!(streamed(&site, "at=earliest&key=a&key_partition_only=false"), [0, 1, 2]);
+    assert_eq!(streamed(&site, "at=earliest&key=a&key_partition_only=true"), [home]);
+    let mut socket = site.subscribe(&json!({"from": {"at": "earliest"}, "key": "a", "key_partition_only": true}));
     let frames = until_caught_up(|| socket.frame());
     assert_eq!(numbers(&frames), [home]);
 
     scatter_key(&site);
     let cursor = frames.last().unwrap()["cursor"].as_str().unwrap();
-    assert_eq!(streamed(&site, &format!("cursor={cursor}&key=a&key_partition=true")), [home]);
+    assert_eq!(streamed(&site, &format!("cursor={cursor}&key=a&key_partition_only=true")), [home]);
 }
 
 /// With a filter, `tail` counts the matching records of each partition: in a fetch, in a stream and in a seek.
@@ -217,7 +217,8 @@ async fn the_rust_client_follows_a_key() {
     let client = Client::new(&site.node.url()).unwrap();
     let home = scatter_key(&site);
     let from = StartPosition::Timestamp(0);
-    let of_key = FollowOptions { from, key: Some("a".to_owned()), key_partition: true, ..FollowOptions::default() };
+    let of_key =
+        FollowOptions { from, key: Some("a".to_owned()), key_partition_only: true, ..FollowOptions::default() };
     assert!(client.follow_with("t", FollowOptions { key: None, ..of_key.clone() }).await.is_err());
     let mut follower = client.follow_with("t", of_key).await.unwrap();
     assert_eq!(next_position(&mut follower).await, (home, 0));

@@ -96,7 +96,7 @@ with_filter_fields! {
         /// partition, and records written while the topic had a different number of partitions. Needs `key`, and cannot
         /// be combined with `partitions`.
         #[param(nullable = false, default = false)]
-        key_partition: Option<bool>,
+        key_partition_only: Option<bool>,
         /// `sse` or `ndjson`. The default is `ndjson` with `Accept: application/x-ndjson`, otherwise `sse`.
         #[param(nullable = false, inline)]
         format: Option<Syntax>,
@@ -206,7 +206,7 @@ impl FollowQuery {
             }),
             accepted: Vec::new(),
         };
-        let chosen = choose_partitions(&options, path.topic.as_str(), chosen, self.key_partition, '?')?;
+        let chosen = choose_partitions(&options, path.topic.as_str(), chosen, self.key_partition_only, '?')?;
         Feed::of_topic(
             options,
             Framing { sub: None, max_bytes, max_records: u64::MAX, is_event },

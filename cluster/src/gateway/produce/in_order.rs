@@ -208,7 +208,8 @@ impl Checks {
 
         while let Some(sent) = self.unchecked.pop_front() {
             let WritableTopic(topic) = &sent.topic;
-            let rules = TopicRules::new(&topic.config, &self.gateway.broker.config().limits, now, bounds).with_index(topic);
+            let rules =
+                TopicRules::new(&topic.config, &self.gateway.broker.config().limits, now, bounds).with_index(topic);
             let mut batch = check(&sent, &rules, &image);
             if let Err(ProduceError::StoredRecords { errors, .. }) = &mut batch {
                 errors.listed.truncate(LISTED_ERRORS_MAX.saturating_sub(self.listed_errors).max(1));

@@ -26,9 +26,7 @@ use tidegate_model::metadata::image::Topic;
 use tidegate_model::security::{AccessError, Identity};
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::record::Header;
-use tidegate_types::{
-    Limits, PartitionIndex, ProducerSequence, RecordBatch, RecordSet, RecordSetBuilder, Timestamp,
-};
+use tidegate_types::{Limits, PartitionIndex, ProducerSequence, RecordBatch, RecordSet, RecordSetBuilder, Timestamp};
 
 use self::error::ProduceError;
 use self::options::{KeyRouting, ProduceOptions, key_scope};
@@ -336,8 +334,7 @@ impl<'g> Produce<'g> {
     fn leader_check(&self, sequences: &[BatchSequences]) -> Option<Box<LeaderCheck>> {
         let broker = Some(&self.gateway.broker).filter(|broker| !broker.leaders().is_alone())?.clone();
         let producer = sequences.iter().flatten().next().map(|(producer, _)| *producer);
-        let sequences =
-            sequences.first().filter(|it| !it.is_empty() && self.conditions.can_fail()).cloned();
+        let sequences = sequences.first().filter(|it| !it.is_empty() && self.conditions.can_fail()).cloned();
         Some(Box::new(LeaderCheck { broker, topic: Arc::clone(&self.topic), sequences, producer }))
     }
 

@@ -203,8 +203,8 @@ fn all_receipts(
 
 #[cfg(test)]
 mod tests {
-    use tidegate_types::topic_config::Durability;
     use tidegate_types::ErrorCode;
+    use tidegate_types::topic_config::Durability;
 
     use super::*;
     use crate::stored::append::DuplicateStatus;

@@ -126,7 +126,14 @@ impl RecordRule {
     /// Whether this rule depends on the topic's config or the current time. If so, a request that violates it now may
     /// be a retry of a write that was accepted earlier.
     pub(super) const fn depends_on_topic(self) -> bool {
-        matches!(self, Self::KeyRequired | Self::KeyTooLongForIndex | Self::KeyMisplaced | Self::TimestampOutOfRange | Self::DelayTooLong)
+        matches!(
+            self,
+            Self::KeyRequired
+                | Self::KeyTooLongForIndex
+                | Self::KeyMisplaced
+                | Self::TimestampOutOfRange
+                | Self::DelayTooLong
+        )
     }
 }
 

@@ -145,8 +145,15 @@ impl Gateway {
     ///
     /// # Errors
     /// [`Error::Key`], [`Error::Access`], [`Error::LeaderUnavailable`], or a disk error.
-    pub async fn list_keys(&self, topic: &Topic, prefix: &[u8], after: Option<Key>, limit: usize) -> Result<KeyList, Error> {
-        let allowed = self.listable_keys(topic.name.as_str())?.unwrap_or_else(|| vec![NamePattern::Prefix(String::new())]);
+    pub async fn list_keys(
+        &self,
+        topic: &Topic,
+        prefix: &[u8],
+        after: Option<Key>,
+        limit: usize,
+    ) -> Result<KeyList, Error> {
+        let allowed =
+            self.listable_keys(topic.name.as_str())?.unwrap_or_else(|| vec![NamePattern::Prefix(String::new())]);
         check_restored(topic)?;
         topic.check_key_index()?;
         let limit = limit.clamp(1, KEY_RECORDS_MAX);
@@ -155,12 +162,18 @@ impl Gateway {
         let mut list = KeyList::default();
         for pattern in &allowed {
             let own = pattern.text().as_bytes();
-            let range = |prefix: &[u8], limit| KeyRange { prefix: prefix.to_vec(), after: after.clone(), written_before: Offset::MAX, limit };
+            let range = |prefix: &[u8], limit| KeyRange {
+                prefix: prefix.to_vec(),
+                after: after.clone(),
+                written_before: Offset::MAX,
+                limit,
+            };
             match (pattern, Key::new(own)) {
                 (NamePattern::Prefix(_), _) if own.starts_with(prefix) || prefix.starts_with(own) => {
                     let range = range(own.max(prefix), limit);
                     let partitions = (0..topic.partition_count()).map(PartitionIndex::new);
-                    let pages = Vec::from_iter(partitions.map(|partition| self.list_partition(topic, partition, &range)));
+                    let pages =
+                        Vec::from_iter(partitions.map(|partition| self.list_partition(topic, partition, &range)));
                     let mut pages = stream::iter(pages).buffer_unordered(LISTED_PARTITIONS_MAX);
                     while let Some(page) = pages.next().await {
                         list.merge(page?, limit);
@@ -168,7 +181,8 @@ impl Gateway {
                 }
                 (NamePattern::Name(_), Ok(key)) if own.starts_with(prefix) && Some(&key) > after.as_ref() => {
                     // A key comes first among the keys that start with it.
-                    let mut page = self.list_partition(topic, key.partition(topic.partition_count()), &range(own, 1)).await?;
+                    let mut page =
+                        self.list_partition(topic, key.partition(topic.partition_count()), &range(own, 1)).await?;
                     page.keys.retain(|listed| listed.key == key);
                     list.merge(KeyList { keys: page.keys, next: None }, limit);
                 }
@@ -178,11 +192,21 @@ impl Gateway {
         Ok(list)
     }
 
-    async fn list_partition(&self, topic: &Topic, partition: PartitionIndex, range: &KeyRange) -> Result<KeyList, Error> {
+    async fn list_partition(
+        &self,
+        topic: &Topic,
+        partition: PartitionIndex,
+        range: &KeyRange,
+    ) -> Result<KeyList, Error> {
         if let Ok(local) = self.broker.partitions().leading(topic, partition) {
             return local.list_keys(range.clone(), self.response_memory()).await;
         }
         let of = PartitionRef::new(topic, partition);
-        Box::pin(self.broker.leaders().call(&of, PartitionCall::ListKeys { of: of.clone(), range: range.clone() }, true)).await
+        Box::pin(self.broker.leaders().call(
+            &of,
+            PartitionCall::ListKeys { of: of.clone(), range: range.clone() },
+            true,
+        ))
+        .await
     }
 }

@@ -20,6 +20,7 @@ use uuid::Uuid;
 use super::*;
 use crate::partition::Counts;
 use crate::stored::append::AppendResult;
+use crate::stored::append::Conditions;
 
 const NOW: Timestamp = Timestamp::from_millis(1_700_000_000_000);
 
@@ -394,7 +395,12 @@ impl Step {
             Self::Commit(epoch) => marker(epoch, Outcome::Commit, None),
             Self::Abort(epoch) => marker(epoch, Outcome::Abort, None),
             Self::AbortAt(epoch, first) => marker(epoch, Outcome::Abort, Offset::new(first)),
-            Self::If(expected, step) => return Append { expected_offset: Offset::new(expected), ..step.append(reply) },
+            Self::If(expected, step) => {
+                return {
+                    let conditions = Conditions { expected_offset: Offset::new(expected), ..Conditions::default() };
+                    Append { conditions, ..step.append(reply) }
+                };
+            }
         };
         Append::new(payload, 100, reply)
     }

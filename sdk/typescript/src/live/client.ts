@@ -38,7 +38,7 @@ export class LiveClient {
    * Rejects with the node's error or with `timeout`.
    */
   async subscribe(topic: string, options: SubscribeFields = {}): Promise<Subscription> {
-    checkOptions(options, [...READ_FIELDS, 'partitions', 'key_partition', 'from']);
+    checkOptions(options, [...READ_FIELDS, 'partitions', 'key_partition_only', 'from']);
     return this.start(new Subscription(this.connection, topic, options, (feed) => this.feeds.delete(feed)));
   }
 

@@ -32,7 +32,7 @@ export type ReadFields = {
   filter?: string;
   skip_expired?: boolean;
 };
-export type SubscribeFields = ReadFields & { partitions?: number[]; key_partition?: boolean; from?: Start };
+export type SubscribeFields = ReadFields & { partitions?: number[]; key_partition_only?: boolean; from?: Start };
 export type JoinFields = ReadFields & {
   member_id?: string;
   cursor?: string;
