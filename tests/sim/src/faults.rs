@@ -76,6 +76,7 @@ const FAILING_FILES: &[(&str, &[Access])] = {
         (".snapshot", &[Read, Create, Remove]),
         (".idempotency", &[Read, Sync, Rename, Remove]),
         (".txnindex", &[Read, Sync, Rename]),
+        (".keys", &[Read, Create, Write, Sync, Rename, Remove]),
         ("truncation-producers", &[Read, Create, Sync, Remove]),
         ("segment-checkpoint", ALL),
         ("leader-epoch-checkpoint", ALL),

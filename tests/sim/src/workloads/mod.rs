@@ -6,6 +6,7 @@
 mod accounts;
 mod groups;
 mod kafka_records;
+mod keys;
 mod queues;
 mod records;
 mod streams;
@@ -32,6 +33,8 @@ const ALL: &[Workload] = &[
     Workload { name: "retention", run: || Box::pin(records::run(records::Cleanup::Retention)) },
     Workload { name: "compaction", run: || Box::pin(records::run(records::Cleanup::Compaction)) },
     Workload { name: "streams", run: || Box::pin(streams::run()) },
+    Workload { name: "keys", run: || Box::pin(keys::run_lookup()) },
+    Workload { name: "key-history", run: || Box::pin(keys::run_history()) },
     Workload { name: "kafka-records", run: || Box::pin(kafka_records::run()) },
     Workload { name: "groups", run: || Box::pin(groups::run()) },
     Workload { name: "transactions", run: || Box::pin(transactions::http::run()) },
