@@ -228,6 +228,17 @@ mod tests {
         }
     }
 
+    /// A segment whose keys have yet to expire is not merged with older segments, whose keys would then expire late.
+    #[test]
+    fn segments_that_have_yet_to_expire_are_not_merged() {
+        for (key_idle_ms, ends) in
+            [(None, vec![2, 4]), (Some(599), vec![2, 4]), (Some(600), vec![2, 3, 4]), (Some(800), vec![1, 2, 3, 4])]
+        {
+            let found = groups(&five(), 4, millis(1000), &CompactionPolicy { key_idle_ms, ..policy() });
+            assert_eq!(Vec::from_iter(found.iter().map(|group| group.end)), ends, "{key_idle_ms:?}");
+        }
+    }
+
     proptest! {
         /// Groups follow one another without a gap, and each group of several segments fits into one segment.
         #[test]

@@ -149,8 +149,8 @@ fn epochs(disk: &Faulty, partition: &Partition, found: &[ReadRecord]) -> Check {
 }
 
 /// Checks a log's files after recovery. No file of an interrupted compaction or truncation may remain. No file except a
-/// producer state file (`.idempotency`) may have a base offset below the first segment's. The checks of `tidegate log
-/// verify` must find no damage.
+/// producer state file (`.idempotency`) or a run of the key index may have a base offset below the first segment's. The
+/// checks of `tidegate log verify` must find no damage.
 pub(super) fn files(disk: &Faulty, partition: &Partition) -> Check {
     let Some(log) = &partition.log else { return Ok(()) };
     let first = log.reader().segments().first().map_or(0, |segment| segment.base.get());
@@ -158,8 +158,8 @@ pub(super) fn files(disk: &Faulty, partition: &Partition) -> Check {
         let is_unfinished = [".cleaned", ".swap", "truncation-checkpoint"].iter().any(|end| entry.name.ends_with(end));
         ensure!(!is_unfinished, "{} is left", entry.name);
         let base = entry.name.split_once('.').and_then(|(base, _)| base.parse::<u64>().ok());
-        // The producer state is needed longer than their records.
-        let is_kept = entry.name.ends_with(".idempotency");
+        // The producer state is needed longer than their records, and a run can list deleted records.
+        let is_kept = entry.name.ends_with(".idempotency") || entry.name.contains(".keys");
         ensure!(
             is_kept || base.is_none_or(|base| base >= first),
             "{} lies before the first segment, {first}",

@@ -11,6 +11,7 @@
 //! | [`world`] | a history: its turns and its restarts |
 //! | [`moves`] | the moves that one turn can make |
 //! | [`journal`] | the moves of a data directory with a journal |
+//! | [`key_index`] | the moves of a key index, and what must hold of it |
 //! | [`check`] | what must hold of a log |
 //! | [`replicas`] | two logs, of which one follows the other |
 //! | [`scan`] | reading records as a client does |
@@ -22,6 +23,7 @@
 mod batches;
 mod check;
 mod journal;
+mod key_index;
 mod model;
 mod moves;
 mod partition;
@@ -35,6 +37,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use key_index::KeyIndexes;
 use parking_lot::Mutex;
 use tidegate_types::Offset;
 use tidegate_types::test_volume;
@@ -216,4 +219,16 @@ fn histories_with_a_journal_keep_all_promises() {
     let freed = journal::FILES_FREED.load(Ordering::Relaxed);
     println!("the journals have freed files {freed} times");
     assert!(histories < 100 || freed > 8 * histories, "the journals hardly wrap");
+}
+
+/// A key index agrees with its log after any crash, truncation or compaction, and after its files were damaged or lost.
+#[test]
+fn histories_with_a_key_index_keep_all_promises() {
+    let play: Play = |seed, left_out| {
+        let role = if seed % 2 == 0 { Role::Leader } else { Role::Follower };
+        let mut world = World::new(seed, role, if seed % 5 == 0 { 16 << 10 } else { 0 });
+        world.key_indexes = Some(KeyIndexes::new(seed));
+        caught(seed, world, |world| world.play(TURNS, left_out), |world| (world.crashes, world.events))
+    };
+    play_many(play, test_volume(150, 3_000));
 }

@@ -11,6 +11,7 @@ use super::partition::{Outcome, Partition};
 use super::world::{Next, World, draw_crash};
 use super::{Role, check, model, offset};
 use crate::io::{Crash, Failure, FaultPlan, Operation, SplitMix};
+use crate::keys::tests::expected::compactable_end;
 use crate::{CompactionPolicy, CompactionResult, CompactionRun, Error};
 
 impl World {
@@ -284,7 +285,8 @@ impl World {
         let policy = CompactionPolicy::from(&self.partitions[at].config);
         let partition = &mut self.partitions[at];
         let compactor = partition.log.as_ref().unwrap().compactor();
-        let high_watermark = offset(partition.high_watermark());
+        let stable = offset(partition.high_watermark());
+        let high_watermark = if self.key_indexes.is_some() { compactable_end(partition.log(), stable) } else { stable };
         if compactor.compaction_due(&policy, high_watermark, moment).is_none() {
             return Ok(("look", Outcome::Done));
         }

@@ -16,11 +16,13 @@ use tidegate_types::{
 use uuid::Uuid;
 
 use super::batches::{BatchWriter, draw_config};
+use super::key_index::{IndexMove, KeyIndexes};
 use super::model::ReadRecord;
 use super::scan::scan;
 use super::world::draw_crash;
 use super::{Check, FailedHistory, ROOT, TURNS, caught, ensure, offset, play_many};
 use crate::io::{Crash, FaultPlan, Faulty, SplitMix};
+use crate::keys::tests::expected::compactable_end;
 use crate::{
     CompactionPolicy, CompactionRun, Error, PartitionLog, ReadMode, ReadResult, RemovedSegments, ReplacedSegments,
     Store,
@@ -58,6 +60,8 @@ struct Replicas {
     seed: u64,
     config: TopicConfig,
     replicas: [Replica; 2],
+    /// `None` if the logs have no key index.
+    key_indexes: Option<KeyIndexes>,
     leader: usize,
     epoch: i32,
     /// Whether the follower has all records below the high watermark, which it needs to become the leader.
@@ -86,6 +90,7 @@ impl Replicas {
             seed,
             config,
             replicas: [Replica::new(), Replica::new()],
+            key_indexes: None,
             leader: 0,
             epoch: 0,
             is_in_sync: true,
@@ -303,7 +308,8 @@ impl Replicas {
         if !self.config.cleanup_policy.compact || !knows_committed || replica.replaced.is_some() {
             return Ok(());
         }
-        let high_watermark = offset(self.high_watermark.min(replica.end()));
+        let stable = offset(self.high_watermark.min(replica.end()));
+        let high_watermark = if self.key_indexes.is_some() { compactable_end(replica.log(), stable) } else { stable };
         let stop = Arc::default();
         let run = CompactionRun {
             policy,
@@ -325,6 +331,18 @@ impl Replicas {
         });
         self.events.push(format!("   {at}: {compacted:?}"));
         self.result(at, compacted, random).map(|_| ())
+    }
+
+    /// Makes a move on the key index of replica `at`, if the replicas have one.
+    fn act_on_key_index(&mut self, at: usize, what: IndexMove, random: &mut SplitMix) -> Check {
+        let knows_committed = at == self.leader || !self.must_truncate;
+        let replica = &mut self.replicas[at];
+        let Some(indexes) = self.key_indexes.as_mut().filter(|_| !replica.disk.is_off()) else { return Ok(()) };
+        let last_stable = offset(if knows_committed { self.high_watermark.min(replica.end()) } else { 0 });
+
+        let result = indexes.act(what, &replica.disk, replica.log.as_mut().unwrap(), last_stable, random);
+        self.events.push(format!("   key index of {at}: {what:?}: {result:?}"));
+        self.result(at, result, random)?.unwrap_or(Ok(()))
     }
 
     fn turn(&mut self, turn: u64, random: &mut SplitMix) -> Check {
@@ -373,6 +391,11 @@ impl Replicas {
         for turn in (0..turns).filter(|turn| !left_out.contains(turn)) {
             let mut random = SplitMix(self.seed ^ (turn + 2).wrapping_mul(0x9e37_79b9_7f4a_7c15));
             self.turn(turn, &mut random).map_err(|why| format!("turn {turn}: {why}"))?;
+            for at in 0..2 {
+                for what in IndexMove::draw(&mut random, true) {
+                    self.act_on_key_index(at, what, &mut random)?;
+                }
+            }
         }
         // Both disks are good from now on.
         for at in 0..2 {
@@ -393,6 +416,7 @@ impl Replicas {
             self.fetch(1 << 20, random)?;
             ensure!(fetches < 1_000, "the follower does not reach the leader's end");
         }
+        (0..2).try_for_each(|at| self.act_on_key_index(at, IndexMove::Compare, random))?;
         self.compare()
     }
 
@@ -424,10 +448,10 @@ impl Replicas {
     }
 }
 
-fn play(seed: u64, left_out: &[u64]) -> Result<u64, FailedHistory> {
+fn play(seed: u64, left_out: &[u64], key_indexes: Option<KeyIndexes>) -> Result<u64, FailedHistory> {
     caught(
         seed,
-        Replicas::new(seed),
+        Replicas { key_indexes, ..Replicas::new(seed) },
         |replicas| replicas.play(TURNS, left_out),
         |replicas| (replicas.crashes, replicas.events),
     )
@@ -438,5 +462,11 @@ fn play(seed: u64, left_out: &[u64]) -> Result<u64, FailedHistory> {
 /// replaced, and either replica may crash.
 #[test]
 fn a_follower_has_the_records_of_its_leader() {
-    play_many(play, test_volume(400, 5_000));
+    play_many(|seed, left_out| play(seed, left_out, None), test_volume(400, 5_000));
+}
+
+/// The key index of each replica agrees with that replica's log, even after the log was truncated or started again.
+#[test]
+fn the_key_index_of_each_replica_agrees_with_its_log() {
+    play_many(|seed, left_out| play(seed, left_out, Some(KeyIndexes::new(seed))), test_volume(50, 1_000));
 }

@@ -6,12 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_types::{LeaderEpoch, Moment, NodeId, PartitionIndex, Timestamp, TopicName, TopicPartition};
+use tidegate_types::{ErrorCode, LeaderEpoch, Moment, NodeId, PartitionIndex, Timestamp, TopicName, TopicPartition};
 use uuid::Uuid;
 
 use super::batches::draw_config;
+use super::key_index::{IndexMove, KeyIndexes};
 use super::partition::{Outcome, Partition};
-use super::{Check, ROOT, Role, check, ensure};
+use super::{Check, ROOT, Role, check, ensure, offset};
 use crate::io::{Crash, FaultPlan, Faulty, Io, SplitMix};
 use crate::{Error, Store};
 
@@ -23,6 +24,8 @@ pub(super) struct World {
     pub(super) disk: Faulty,
     pub(super) store: Option<Store>,
     pub(super) partitions: Vec<Partition>,
+    /// `None` if the logs have no key index.
+    pub(super) key_indexes: Option<KeyIndexes>,
     /// The wall clock.
     pub(super) now: i64,
     /// The sum of the wall clock's jumps.
@@ -62,6 +65,7 @@ impl World {
             store: None,
             topics: partitions.len() as u64,
             partitions,
+            key_indexes: None,
             now: 1_000_000,
             jumped: 0,
             ahead: 0,
@@ -106,6 +110,13 @@ impl World {
         let next = self.act(turn, random)?;
         if next == Next::Continue {
             self.maintain_journal(random)?;
+            if self.key_indexes.is_some() {
+                for at in 0..self.partitions.len() {
+                    for what in IndexMove::draw(random, self.faulty_for == 0) {
+                        self.act_on_key_index(at, what, random)?;
+                    }
+                }
+            }
         }
         if self.faulty_for > 0 {
             self.faulty_for -= 1;
@@ -120,6 +131,24 @@ impl World {
         };
         self.repair_disk();
         self.restart(crash, random)
+    }
+
+    /// Makes a move on a log's key index, if the log has one and accepts writes.
+    fn act_on_key_index(&mut self, at: usize, what: IndexMove, random: &mut SplitMix) -> Check {
+        let partition = &mut self.partitions[at];
+        let last_stable = offset(partition.high_watermark());
+        let is_usable = !self.disk.is_off() && !partition.is_poisoned && !partition.model.has_failed_sync;
+        let Some(log) = partition.log.as_mut().filter(|log| is_usable && log.is_writable()) else { return Ok(()) };
+        let Some(indexes) = &mut self.key_indexes else { return Ok(()) };
+
+        let result = indexes.act(what, &self.disk, log, last_stable, random);
+        self.report(format!("   key index of {at}: {what:?}: {result:?}, at step {}", self.disk.steps()));
+        match result {
+            Ok(checked) => checked,
+            // The free space may have been measured while the disk was full.
+            Err(error) if self.was_faulty && error.code() == ErrorCode::StorageFull => Ok(()),
+            Err(error) => self.may_fail::<()>(Err(error)).map(drop),
+        }
     }
 
     /// Returns whether an operation succeeded. Fails the test if the error is [`Error::Corrupt`]. Any other error fails
@@ -201,6 +230,7 @@ impl World {
             partition.end();
             partition.model.crash(matches!(crash, Crash::Kill | Crash::KeepAll));
         }
+        self.key_indexes.iter_mut().for_each(KeyIndexes::end);
         self.store = None;
         self.disk = self.disk.after_crash(crash);
         self.repair_disk();
@@ -289,8 +319,9 @@ impl World {
         }
         // An epoch that a crash has interrupted may have been saved.
         let log = partition.log.as_mut().unwrap();
-        partition.epoch =
-            log.last_epoch().map_or(0, LeaderEpoch::get).max(partition.epoch) + i32::from(random.one_in(3));
+        // A key index relies on a new epoch for the records that take the offsets of lost ones.
+        let is_new = random.one_in(3) || self.key_indexes.is_some();
+        partition.epoch = log.last_epoch().map_or(0, LeaderEpoch::get).max(partition.epoch) + i32::from(is_new);
         let begun = log.begin_epoch(LeaderEpoch::new(partition.epoch));
         if !self.may_fail(begun)? && !self.disk.is_off() {
             // As on a node, the partition stays closed. Its next turn ends the process.
@@ -303,7 +334,7 @@ impl World {
         for partition in &self.partitions {
             check::log(&self.disk, partition, random)?;
         }
-        Ok(())
+        (0..self.partitions.len()).try_for_each(|at| self.act_on_key_index(at, IndexMove::Compare, random))
     }
 }
 

@@ -40,6 +40,8 @@ pub enum Kind {
     TimeIndex,
     /// A problem in a segment's index of aborted transactions (`.txnindex`).
     TransactionIndex,
+    /// A file of the key index (`.keys`) is damaged.
+    KeyIndex,
     /// A problem in `segment-checkpoint`, the file that lists a log's synced segments.
     SegmentCheckpoint,
     /// A problem in `leader-epoch-checkpoint`, or a batch whose leader epoch contradicts that file.
@@ -68,6 +70,7 @@ impl Kind {
             Self::Index => "index",
             Self::TimeIndex => "time-index",
             Self::TransactionIndex => "transaction-index",
+            Self::KeyIndex => "key-index",
             Self::SegmentCheckpoint => "segment-checkpoint",
             Self::LeaderEpoch => "leader-epoch",
             Self::Producers => "producers",

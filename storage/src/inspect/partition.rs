@@ -17,6 +17,7 @@ use crate::files::leader_epochs::{self, LeaderEpochs};
 use crate::files::partition_metadata::{parse_topic_id, partition_of};
 use crate::files::segment_files::{CLEANED, SWAP, parse_file_name_of};
 use crate::io::{DirEntry, Io};
+use crate::keys::damaged_runs;
 use crate::log::truncate_files;
 use crate::log::without_trimmed;
 use crate::producer_state::{kafka_snapshot, state_file};
@@ -107,6 +108,10 @@ pub(super) fn check_partition(
     check.check_order(io)?;
     check.check_manifest();
     check.check_small_files();
+    for (path, position) in damaged_runs(io, directory)? {
+        let reason = "the file is damaged; the node rebuilds the key index from the log when it reads this part";
+        check.summary.find(Finding::note(Kind::KeyIndex, path, position, reason));
+    }
     Ok(check)
 }
 

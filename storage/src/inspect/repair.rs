@@ -234,6 +234,7 @@ impl RepairRun<'_> {
             RepairAction::Epochs => {
                 self.plan.epochs.as_ref().map_or(Ok(()), |epochs| epochs.write(self.io(), directory))
             }
+            RepairAction::RemoveKeyIndex => remove_runs(self.io(), directory),
             RepairAction::RaiseStart { to } => self.note(LOG_START, *to),
             RepairAction::Compacted { to } => self.note(FIRST_DIRTY, *to),
             RepairAction::LowerSynced { to } => self.note(RECOVERY_POINT, *to),

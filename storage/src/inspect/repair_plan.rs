@@ -1,5 +1,5 @@
-//! Plans the repair of a damaged partition from its verification result. A repair deletes nothing: the original files
-//! are first copied or moved to a separate directory.
+//! Plans the repair of a damaged partition from its verification result. A repair deletes nothing but the key index,
+//! which the node rebuilds: the original files are first copied or moved to a separate directory.
 //!
 //! ```text
 //!   0..99      100..199       200..299     300..      segments
@@ -59,6 +59,8 @@ pub enum RepairAction {
     },
     /// Write `leader-epoch-checkpoint` from the batches.
     Epochs,
+    /// Remove the files of the key index, which the node then rebuilds from the log.
+    RemoveKeyIndex,
     /// Raise the log start offset in its checkpoint file.
     RaiseStart { to: Offset },
     /// Save how far the log is compacted.
@@ -93,6 +95,7 @@ impl RepairAction {
             Self::Begin { .. } => "begin-segment",
             Self::Index { .. } => "write-indexes",
             Self::Epochs => "write-leader-epochs",
+            Self::RemoveKeyIndex => "remove-key-index",
             Self::RaiseStart { .. } => "note-log-start",
             Self::Compacted { .. } => "note-compacted",
             Self::LowerSynced { .. } => "note-synced",
@@ -125,6 +128,7 @@ impl RepairAction {
                 format!("rebuild the indexes of the segments at {bases}, and {}", manifest::FILE)
             }
             Self::Epochs => format!("rebuild {} from the batches", leader_epochs::FILE),
+            Self::RemoveKeyIndex => "remove the key index, which the node rebuilds from the log".to_owned(),
             Self::RaiseStart { to } => format!("set the log start offset to {to}"),
             Self::Compacted { to } => format!("mark the log as compacted up to offset {to}"),
             Self::LowerSynced { to } => format!("lower the recovery point to offset {to}"),
@@ -231,6 +235,7 @@ pub(super) fn plan(check: &PartitionCheck, cut_all: bool) -> RepairPlan {
     if check.is_compaction_interrupted && !plan.actions.is_empty() {
         plan.actions.insert(settle, RepairAction::Settle);
     }
+    plan.actions.extend(all().any(|finding| finding.kind == Kind::KeyIndex).then_some(RepairAction::RemoveKeyIndex));
     match &check.topic {
         SmallFile::Valid(_) => {}
         SmallFile::Absent if check.tp.is_none() || check.segments.is_empty() => {}

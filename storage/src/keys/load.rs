@@ -20,11 +20,11 @@ use crate::reader::LogReader;
 use crate::segment::disk::Disk;
 
 /// A file of a key index.
-struct IndexFile {
-    path: PathBuf,
+pub(super) struct IndexFile {
+    pub(super) path: PathBuf,
     number: u64,
     /// False for a file that was still being written.
-    is_complete: bool,
+    pub(super) is_complete: bool,
 }
 
 /// The name of a run's file. While the run is written, `.tmp` is appended.
@@ -32,7 +32,7 @@ pub(super) fn run_name(start: Offset, number: u64) -> String {
     format!("{:020}.{number}.keys", start.get())
 }
 
-fn index_files(io: &dyn Io, directory: &Path) -> Result<Vec<IndexFile>, Error> {
+pub(super) fn index_files(io: &dyn Io, directory: &Path) -> Result<Vec<IndexFile>, Error> {
     let parse = |name: &str| {
         let stem = name.strip_suffix(".tmp").unwrap_or(name).strip_suffix(".keys")?;
         let number = stem.split_once('.')?.1.parse().ok().filter(|number| *number < u64::MAX / 2)?;

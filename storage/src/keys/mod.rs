@@ -21,6 +21,7 @@
 //! | `snapshot` | the runs and memtables at one moment; the outcomes of transactions |
 //! | `load`, `flush`, `merge` | opening, writing and merging runs |
 //! | `memtable`, `run`, `run_writer`, `page`, `entry` | the data structures |
+//! | `verify` | checking the files of an index that is not open |
 //! | `resources` | the node's limits and caches |
 
 mod entry;
@@ -35,6 +36,7 @@ mod resources;
 mod run;
 mod run_writer;
 mod snapshot;
+mod verify;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -57,6 +59,7 @@ pub use self::resources::KeyIndexResources;
 use self::run::Run;
 pub use self::run::{LookupError, RemovedRecords};
 pub use self::snapshot::ReadableEnds;
+pub(crate) use self::verify::damaged_runs;
 use crate::Error;
 use crate::reader::{LogReader, ReadMode, ReadResult};
 use crate::segment::disk::Disk;
@@ -282,4 +285,4 @@ impl KeyIndex {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -4,7 +4,7 @@
 //! `<first offset>.<number>.keys`. The number keeps a merged run from getting the name of one of its inputs.
 
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -20,7 +20,7 @@ use crate::reader::ReadMode;
 const FORMAT_VERSION: u64 = 1;
 const FOOTER_FIELDS: usize = 12;
 const FOOTER_BYTES: usize = 8 * FOOTER_FIELDS + 4;
-const PAGE_BYTES_MAX: u64 = 64 << 10;
+pub(super) const PAGE_BYTES_MAX: u64 = 64 << 10;
 
 /// Why a key index cannot answer a query.
 #[derive(Debug)]
@@ -87,6 +87,22 @@ impl Footer {
         out.extend_from_slice(&checksum(bytes.as_flattened(), position));
     }
 
+    /// Reads the footer of a file that has `length` bytes.
+    ///
+    /// # Errors
+    /// [`Error::Io`], [`Error::Corrupt`].
+    pub(super) fn read(file: &dyn File, length: u64, path: &Path) -> Result<Self, Error> {
+        let mut bytes = [0; FOOTER_BYTES];
+        let position = length.saturating_sub(FOOTER_BYTES as u64);
+        if length >= FOOTER_BYTES as u64 {
+            read_exact_at(file, &mut bytes, position).map_err(Error::io("read", path))?;
+        }
+        Self::parse(&bytes, position).ok_or_else(|| {
+            let reason = "the key index has no valid footer".to_owned();
+            Error::Corrupt { path: path.to_owned(), position, reason }
+        })
+    }
+
     fn parse(bytes: &[u8], position: u64) -> Option<Self> {
         let (covered, _) = bytes.split_last_chunk().filter(|(covered, crc)| checksum(covered, position) == **crc)?;
         let mut fields = covered.as_chunks().0.iter().map(|field| u64::from_be_bytes(*field));
@@ -151,16 +167,8 @@ impl Run {
     ) -> Result<Arc<Self>, Error> {
         let file = io.open(&path).map_err(Error::io("open", &path))?;
         let length = file.len().map_err(Error::io("read the length of", &path))?;
-
-        let mut bytes = [0; FOOTER_BYTES];
-        let position = length.saturating_sub(FOOTER_BYTES as u64);
-        if length >= FOOTER_BYTES as u64 {
-            read_exact_at(file.as_ref(), &mut bytes, position).map_err(Error::io("read", &path))?;
-        }
-        match Footer::parse(&bytes, position) {
-            Some(footer) => Ok(Self::new(path, footer, length, io, resources)),
-            None => Err(Error::Corrupt { path, position, reason: "the key index has no valid footer".to_owned() }),
-        }
+        let footer = Footer::read(file.as_ref(), length, &path)?;
+        Ok(Self::new(path, footer, length, io, resources))
     }
 
     fn file(&self, mode: ReadMode) -> Result<Arc<dyn File>, LookupError> {

@@ -19,6 +19,7 @@ use crate::{Error, PartitionLog, RecoveryReport, Store};
 
 mod beside;
 mod damage;
+mod key_index;
 mod planned;
 
 static LIMITS: LazyLock<Limits> = LazyLock::new(Limits::default);

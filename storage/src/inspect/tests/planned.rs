@@ -103,6 +103,7 @@ fn words(plan: &RepairPlan) -> String {
         | RepairAction::EmptyJournal
         | RepairAction::Settle
         | RepairAction::Epochs
+        | RepairAction::RemoveKeyIndex
         | RepairAction::Rewrite { .. } => action.name().to_owned(),
     };
     plan.actions.iter().map(word).collect::<Vec<_>>().join(", ")
