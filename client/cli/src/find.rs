@@ -99,8 +99,8 @@ async fn find(
     let client = invocation.client()?;
     let topic = invocation.watched(client.describe_topic(&arguments.topic)).await?;
     let partition_count = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX).max(1);
-    let key_partition_only = partition_for_key(&key, partition_count).get();
-    let selected = if arguments.all_partitions { Vec::new() } else { vec![key_partition_only] };
+    let key_partition = partition_for_key(&key, partition_count).get();
+    let selected = if arguments.all_partitions { Vec::new() } else { vec![key_partition] };
     let range = Range { from: arguments.from, until: arguments.until, follow: false };
     let now = SystemClock::new().wall().millis();
     let known = known(&topic, &selected, &range)?;
@@ -117,7 +117,7 @@ async fn find(
         let Event::Page(page) = event else { continue };
         scanned += page.scanned;
         for record in page.records {
-            elsewhere += u64::from(record.partition != key_partition_only);
+            elsewhere += u64::from(record.partition != key_partition);
             if arguments.latest {
                 latest.insert(record.partition, record);
             } else {
@@ -136,7 +136,7 @@ async fn find(
     let scope = if arguments.all_partitions {
         format!("all {} partitions", count(partition_count.into()))
     } else {
-        format!("partition {key_partition_only}")
+        format!("partition {key_partition}")
     };
     let summary = format!("{} of {scope} read in {}", records(scanned), took(started.elapsed()));
     if show.written() == 0 {
@@ -150,7 +150,7 @@ async fn find(
         return Err(Failure::NotFound(format!("no record has this key{matching}: {summary}{advice}")));
     }
     let other = if elsewhere > 0 {
-        format!("; {} outside partition {key_partition_only}, which its hash selects", records(elsewhere))
+        format!("; {} outside partition {key_partition}, which its hash selects", records(elsewhere))
     } else {
         String::new()
     };

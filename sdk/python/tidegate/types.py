@@ -1585,7 +1585,7 @@ class SearchPage(TypedDict):
     """Matching records, and the progress of the search."""
 
     filter_errors: int
-    key_partition_only: NotRequired[int]
+    key_partition: NotRequired[int]
     ranges: list["UnsearchedRange"]
     records: list["FetchedRecord"]
     scanned_records: int

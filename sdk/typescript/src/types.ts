@@ -2555,7 +2555,7 @@ export type SearchPage = {
   /** The number of records for which evaluating `filter` caused an error. They count as not matching. */
   filter_errors: number;
   /** The partition of `key`. Present with `key_partition_only`. */
-  key_partition_only?: number;
+  key_partition?: number;
   /** The offset ranges still to search. Empty if `stopped_by` is `end`. */
   ranges: Array<UnsearchedRange>;
   /** The records, in offset order within each partition. Partitions are merged by timestamp. */

@@ -43,7 +43,7 @@ export function RecordsTab() {
 function SearchResults({ selection }: { selection: Selection }) {
   const topic = useTopic();
   const [, change] = useQueryState<'all'>();
-  const { rows, scanned, errors, ranges, keyPartitionOnly, state, error, goOn, stop } = useSearch(topic.name, requestOf(selection, topic));
+  const { rows, scanned, errors, ranges, keyPartition, state, error, goOn, stop } = useSearch(topic.name, requestOf(selection, topic));
   const remaining = ranges?.reduce((sum, range) => sum + range.to_offset - range.from_offset, 0) ?? 0;
   const isFiltered = Boolean(selection.text || selection.key || selection.header || selection.filter || selection.from || selection.to);
   const reasons = {
@@ -87,18 +87,18 @@ function SearchResults({ selection }: { selection: Selection }) {
       rows={rows}
       selection={selection}
       status={isBrowsing ? browsing : status}
-      keyPartitionOnly={keyPartitionOnly}
+      keyPartition={keyPartition}
       onEnd={state === 'limit' ? goOn : undefined}
     >
       {isFiltered && state !== 'end' && ranges && (
         <Progress size="xs" value={Math.floor((100 * scanned) / (scanned + remaining || 1))} aria-label={t('Scanned')} />
       )}
       <Failure error={error} />
-      {keyPartitionOnly !== undefined && topic.partitions.length > 1 && (
+      {keyPartition !== undefined && topic.partitions.length > 1 && (
         <Alert py={6} role="note">
           {t(
             'Only partition {partition} was read, because the key belongs there. Records can be elsewhere if their producer chose the partition, or if partitions were added.',
-            { partition: String(keyPartitionOnly) },
+            { partition: String(keyPartition) },
           )}{' '}
           <Anchor component="button" size="sm" underline="always" c="inherit" onClick={() => change({ all: '1' })}>
             {t('Search all partitions')}
@@ -173,13 +173,13 @@ type Props = {
   rows: Row[];
   selection: Selection;
   status: ReactNode;
-  keyPartitionOnly?: number;
+  keyPartition?: number;
   onLook?: () => void;
   onEnd?: () => void;
   children: ReactNode;
 };
 
-function Results({ rows, selection, status, keyPartitionOnly, onLook, onEnd, children }: Props) {
+function Results({ rows, selection, status, keyPartition, onLook, onEnd, children }: Props) {
   const topic = useTopic();
   const dialog = useDialog<'replay' | 'replay-all'>();
   const [{ record }] = useQueryState<'record'>();
@@ -194,7 +194,7 @@ function Results({ rows, selection, status, keyPartitionOnly, onLook, onEnd, chi
           {status}
         </Group>
         <Group gap="xs">
-          <CopyMenu commands={commandsOf({ ...selection, partition: selection.partition ?? keyPartitionOnly?.toString() }, topic.name)} />
+          <CopyMenu commands={commandsOf({ ...selection, partition: selection.partition ?? keyPartition?.toString() }, topic.name)} />
           {!isLive && (
             <Menu>
               <Menu.Target>

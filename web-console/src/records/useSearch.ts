@@ -16,7 +16,7 @@ export type Progress = {
   errors: number;
   /** What is not searched yet; absent before the first response. */
   ranges?: UnsearchedRange[];
-  keyPartitionOnly?: number;
+  keyPartition?: number;
   state: 'running' | 'end' | 'limit' | 'time' | 'stopped' | 'failed';
   error?: unknown;
 };
@@ -46,7 +46,7 @@ export function useSearch(topic: string, request: SearchTopic) {
           scanned: now.scanned + page.scanned_records,
           errors: now.errors + page.filter_errors,
           ranges: page.ranges,
-          keyPartitionOnly: now.keyPartitionOnly ?? page.key_partition_only,
+          keyPartition: now.keyPartition ?? page.key_partition,
           state: page.stopped_by === 'end' ? 'end' : rows.length >= wanted ? 'limit' : performance.now() > deadline ? 'time' : 'running',
         };
         setProgress(now);

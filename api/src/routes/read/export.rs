@@ -13,7 +13,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::search::{SearchRange, choose_ranges, key_partition_only};
+use super::search::{SearchRange, choose_ranges, key_partition};
 use super::stream::read_partitions;
 use crate::error::ApiError;
 use crate::filter::with_filter_fields;
@@ -143,7 +143,7 @@ impl ExportQuery {
         let partitions =
             read_partitions(self.partitions.as_deref())?.unwrap_or_else(|| (0..topic.partition_count()).collect());
         let range = |partition| SearchRange { partition, from_offset: self.from_offset, to_offset: self.to_offset };
-        let only = key_partition_only(&topic, self.key_partition_only, self.key.as_deref(), '?')?;
+        let only = key_partition(&topic, self.key_partition_only, self.key.as_deref(), '?')?;
         let ranges = choose_ranges(&topic, Some(partitions.into_iter().map(range).collect()), only)?;
         let conditions = Conditions {
             isolation: Isolation::Committed,

@@ -107,7 +107,7 @@ struct SearchPage {
     /// The partition of `key`. Present with `key_partition_only`.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
-    key_partition_only: Option<u32>,
+    key_partition: Option<u32>,
 }
 
 /// The offsets of a partition that are not searched yet.
@@ -145,8 +145,8 @@ async fn search_topic(
     let topic = gateway.topic(path.topic.as_str())?;
     let limit = request.max_records.unwrap_or(100);
     require_range("/max_records", limit, 1, 10_000)?;
-    let key_partition_only = key_partition_only(&topic, request.key_partition_only, request.key.as_deref(), '/')?;
-    let ranges = choose_ranges(&topic, request.ranges.take(), key_partition_only)?;
+    let key_partition = key_partition(&topic, request.key_partition_only, request.key.as_deref(), '/')?;
+    let ranges = choose_ranges(&topic, request.ranges.take(), key_partition)?;
     let conditions = Conditions {
         isolation: request.isolation.unwrap_or_default().into(),
         order: request.order.unwrap_or_default(),
@@ -174,7 +174,7 @@ async fn search_topic(
             Stop::Budget => "budget",
         },
         ranges: rest.into_iter().map(unsearched).collect(),
-        key_partition_only: key_partition_only.map(PartitionIndex::get),
+        key_partition: key_partition.map(PartitionIndex::get),
     };
     let json = serde_json::to_vec(&progress).unwrap_or_default(); // Strings and numbers can always be written.
     let (before, after) = json.split_at(r#"{"records":["#.len());
@@ -188,7 +188,7 @@ async fn search_topic(
 ///
 /// # Errors
 /// 422 `validation-failed` without a key.
-pub(super) fn key_partition_only(
+pub(super) fn key_partition(
     topic: &Topic,
     only: Option<bool>,
     key: Option<&str>,

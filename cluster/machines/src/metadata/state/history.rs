@@ -41,7 +41,7 @@ impl MetadataState {
 
     /// Derives a new or changed topic's config from its overrides, and starts or ends its key index. `before` is the
     /// topic's `key.index` before the change, and `None` for a new topic.
-    pub(super) fn configure(
+    pub(super) fn configure_topic(
         &self,
         topic: &mut Topic,
         before: Option<KeyIndexMode>,

@@ -292,7 +292,7 @@ impl MetadataState {
             return Err(CommandRejection::TopicExists);
         }
         self.check_growth_of_queues(&topic, assignments.len())?;
-        self.configure(&mut topic, None, false)?;
+        self.configure_topic(&mut topic, None, false)?;
         self.protect_dead_letters(&mut topic)?;
 
         let id = topic.id;
@@ -316,7 +316,7 @@ impl MetadataState {
         let mut topic = Topic::clone(self.topic(id).ok_or(CommandRejection::TopicNotFound)?);
         change(&mut topic.overrides, set, unset);
         let before = Some(topic.config.key_index);
-        self.configure(&mut topic, before, !added.is_empty())?;
+        self.configure_topic(&mut topic, before, !added.is_empty())?;
         self.protect_dead_letters(&mut topic)?;
         if !added.is_empty() {
             if topic.partition_count() != partition_count {
