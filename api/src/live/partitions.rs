@@ -46,6 +46,10 @@ pub(super) fn indexed_key(
 ) -> Option<Key> {
     let gateway = &options.gateway;
     let key = Key::new(options.filter.as_deref()?.key()?.as_bytes()).ok()?;
+    // With the index, the number of scanned records would count the key's records that a token's filter hides.
+    if gateway.read_filter().is_some() {
+        return None;
+    }
     // A token that is restricted to keys cannot scan, so it gets the index's error.
     if !gateway.may(Operation::Read, Resource::topic(topic.name.as_str())) {
         return Some(key);
@@ -54,6 +58,5 @@ pub(super) fn indexed_key(
     let partition = key.partition(topic.partition_count()).get();
     let is_chosen = chosen.is_none_or(|chosen| chosen.contains(&partition))
         && from.offsets.as_ref().is_none_or(|offsets| offsets.iter().any(|at| at.partition == partition));
-    // With the index, the number of scanned records would count the key's records that a token's filter hides.
-    (is_chosen && topic.check_key_index().is_ok() && gateway.read_filter().is_none()).then_some(key)
+    (is_chosen && topic.check_key_index().is_ok()).then_some(key)
 }

@@ -1,22 +1,30 @@
 //! Restores the lost metadata of a single-node cluster from the node's partition directories. Topics keep their ids, so
 //! that the existing partitions still belong to those topics.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidegate_cluster::peer::NoPeers;
 use tidegate_model::metadata::command::{Command, CommandResult};
 use tidegate_model::metadata::image::{ClusterSecret, NodeProcess};
 use tidegate_model::metadata::quorum::{MetadataQuorum as _, QuorumError};
-use tidegate_storage::inspect::LostMetadata;
+use tidegate_storage::inspect::{FoundTopic, LostMetadata};
 use tidegate_storage::kv::KvStore;
 use tidegate_types::Timestamp;
 use uuid::Uuid;
 
 use super::quorum::{Bootstrap, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
 
-/// The configs given to topics whose lost metadata is rebuilt. They set unlimited retention, because the topics'
-/// original configs are unknown and the default retention might delete records.
-pub const CONFIG: [(&str, &str); 3] = [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+/// The configs given to a topic whose lost metadata is rebuilt. They keep all records, because the topic's original
+/// configs are unknown and the defaults might delete records.
+pub fn configs_of(topic: &FoundTopic) -> BTreeMap<String, String> {
+    let configs: &[_] = if topic.is_history {
+        &[("key.idle.ms", "-1"), ("key.index", "history")]
+    } else {
+        &[("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")]
+    };
+    configs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+}
 
 /// Recreates the metadata of the topics in `lost` in an empty metadata store, and closes the store.
 ///
@@ -60,7 +68,7 @@ async fn write(lost: &LostMetadata, quorum: &RaftQuorum, now: Timestamp) -> Resu
         created_at: now,
         assignments: vec![vec![identity.node_id]; topic.partitions as usize],
         replication_factor: 1,
-        overrides: CONFIG.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
+        overrides: configs_of(topic),
         saved_id: None,
         owner: None,
     });

@@ -28,7 +28,7 @@ impl PartitionRef {
 
 /// Identifies a version of a log's contents. It consists of the leader epoch, and the number of times that the log has
 /// been truncated to repair it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(from = "(LeaderEpoch, u32)", into = "(LeaderEpoch, u32)")]
 pub struct Generation {
     pub epoch: LeaderEpoch,

@@ -91,7 +91,10 @@ impl Broker {
 
     /// Deletes the keys whose last record is below `end`. Returns false if an open transaction has protected a key.
     async fn expire_below(&self, replica: &IndexedReplica, end: Offset) -> Result<bool, Error> {
-        replica.topic.check_key_index()?;
+        // A tombstone would take the offset of the restore's next batch.
+        if replica.topic.history.is_restoring {
+            return Ok(false);
+        }
         let mut range = KeyRange { prefix: Vec::new(), after: None, written_before: end, limit: EXPIRED_KEYS_MAX };
         let mut is_complete = true;
         loop {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tidegate_model::metadata::image::VersionedImage;
 use tidegate_storage::DiskPool;
-use tidegate_storage::keys::KeyIndexResources;
+use tidegate_storage::keys::{KeyIndex, KeyIndexResources};
 use tidegate_types::{Clock, Limits, TopicConfig, TopicName};
 use tokio::sync::{Notify, watch};
 
@@ -66,15 +66,16 @@ impl KeyIndexing {
         Arc::new(Self { resources, wanted, progress: watch::Sender::new(()), is_flushing: watch::Sender::new(false) })
     }
 
-    /// Whether the leaders of indexed partitions should delay their writes. They wait only for a running flush, so an
+    /// Whether the leader of a partition with this index should delay its writes. Leaders wait only for a running flush, so an
     /// open transaction or a full disk makes an index fall behind, and does not stop the writes.
-    pub(super) fn delays_writes(&self) -> bool {
-        self.resources.is_nearly_full() && *self.is_flushing.borrow()
+    pub(super) fn delays_writes(&self, index: &KeyIndex) -> bool {
+        index.is_nearly_full() && *self.is_flushing.borrow()
     }
 
+    /// Waits until the running flush, if any, has ended.
     pub(super) async fn until_flushed(&self) {
         let mut is_flushing = self.is_flushing.subscribe();
-        if self.delays_writes() {
+        if *is_flushing.borrow_and_update() {
             // This cannot fail, because the sender is owned by `self`.
             let _ = is_flushing.changed().await;
         }

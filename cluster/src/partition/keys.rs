@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidegate_model::error::{Error, KeyError};
-use tidegate_storage::ReadMode;
+use tidegate_model::metadata::image::Topic;
 use tidegate_storage::keys::{
-    KeyIndex, KeyIndexConfig, KeyList, KeyOffsets, KeyRange, KeyWindow, LookupError, ReadableEnds,
+    KeyIndex, KeyIndexConfig, KeyIndexResources, KeyList, KeyOffsets, KeyRange, KeyWindow, LookupError, ReadableEnds,
 };
-use tidegate_types::{Codec, Key, Offset, StoredBatch};
+use tidegate_storage::{PartitionLog, ReadMode};
+use tidegate_types::topic_config::KeyIndexMode;
+use tidegate_types::{Codec, Key, Offset, PartitionIndex, StoredBatch};
 use tokio::time::{Instant, timeout_at};
 
 use super::Partition;
@@ -26,25 +28,54 @@ const SEARCHED_BYTES_MAX: usize = 64 << 20;
 /// A read lets other tasks run each time that it has searched this many bytes.
 const YIELD_BYTES: usize = 256 << 10;
 
+pub(crate) fn key_index_config(topic: &Topic, partition: PartitionIndex) -> Option<KeyIndexConfig> {
+    Some(KeyIndexConfig {
+        generation: topic.key_index_generation()?,
+        partition,
+        partition_count: topic.partition_count(),
+        keeps_history: topic.config.key_index == KeyIndexMode::History,
+    })
+}
+
+/// Opens a log's key index, if its topic has one. Waits for the disk.
+pub(crate) fn open_key_index(
+    log: &mut PartitionLog,
+    topic: &Topic,
+    partition: PartitionIndex,
+    resources: &Arc<KeyIndexResources>,
+) -> Result<Option<Arc<KeyIndex>>, tidegate_storage::Error> {
+    let Some(config) = key_index_config(topic, partition) else { return Ok(None) };
+    let index = log.open_key_index(config, resources)?;
+
+    // A lost run may have had a tombstone that an unfinished compaction has removed from the log.
+    if index.disk_bytes() > 0 && index.flushed_end() < topic.history.tombstone_horizon(partition) {
+        log.remove_key_index()?;
+        return log.open_key_index(config, resources).map(Some);
+    }
+    Ok(Some(index))
+}
+
 impl Partition {
     /// The replica's key index, unless it has none or the index must be opened again.
     pub(crate) fn key_index(&self) -> Option<Arc<KeyIndex>> {
         self.key_index.load_full().filter(|index| !index.is_closed())
     }
 
-    /// Opens the key index with `config`, or closes it and removes its files if `config` is `None`.
+    /// Opens the key index that `topic` has, or closes it and removes its files if the topic has none.
     ///
     /// # Errors
     /// As [`Partition::with_log`], or a disk error.
-    pub(crate) async fn set_key_index(&self, config: Option<KeyIndexConfig>) -> Result<(), Error> {
+    pub(crate) async fn set_key_index(&self, topic: &Arc<Topic>) -> Result<(), Error> {
         if self.key_index.swap(None).is_some_and(|index| index.is_damaged()) {
             metrics::counter!("tidegate_key_index_rebuilds_total").increment(1);
         }
 
         let resources = Arc::clone(&self.context.key_indexing.resources);
-        let index = self.with_log(move |log| match config {
-            Some(config) => log.open_key_index(config, &resources).map(Some),
+        let topic = Arc::clone(topic);
+        let partition = self.id.partition;
+        let index = self.with_log(move |log| match open_key_index(log, &topic, partition, &resources)? {
             None => log.remove_key_index().map(|()| None),
+            index => Ok(index),
         });
         self.key_index.store(index.await??);
         Ok(())

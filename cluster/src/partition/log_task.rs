@@ -103,6 +103,7 @@ impl Receiver for LogTask {
             }
 
             let is_writing = self.written.is_some();
+            let is_delayed = self.is_delayed && matches!(self.log, LogSlot::Idle(_));
             tokio::select! {
                 biased;
                 done = self.log.returned(), if is_busy => self.finish_job(done),
@@ -111,7 +112,7 @@ impl Receiver for LogTask {
                     let done = self.log.take_synced();
                     self.finish_job(done);
                 }
-                () = self.context.key_indexing.until_flushed(), if self.is_delayed => {}
+                () = self.context.key_indexing.until_flushed(), if is_delayed => {}
                 () = inbox.wait(), if self.closing.is_empty() => self.receive(&inbox),
                 () = sleep_until(wake_at) => if is_busy { self.faults.stalled() },
             }
@@ -295,7 +296,8 @@ impl LogTask {
     /// keys are returned as the error.
     fn next_write(&mut self, log: &PartitionLog, now: Moment, instant: Instant) -> Result<WriteBatch, Vec<Key>> {
         let index = log.key_index().map(Arc::as_ref);
-        self.is_delayed = index.is_some() && self.closing.is_empty() && self.context.key_indexing.delays_writes();
+        self.is_delayed =
+            self.closing.is_empty() && index.is_some_and(|index| self.context.key_indexing.delays_writes(index));
         let image = Arc::clone(&self.context.metadata.borrow().image);
         let topic = image.topic(self.id.topic.as_str());
         let removed_end = topic.map(|topic| topic.history.removed_end(self.id.partition)).unwrap_or_default();

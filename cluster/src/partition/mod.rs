@@ -64,6 +64,7 @@ pub(crate) use self::context::{KeyIndexing, PartitionContext, TopicContext};
 pub(crate) use self::counts::Counts;
 pub(crate) use self::damage::Found;
 use self::directory_tasks::DirectoryTasks;
+pub(crate) use self::keys::{key_index_config, open_key_index};
 pub(crate) use self::limits::PartitionLimits;
 use self::log_task::LogTask;
 use self::mailbox::{LogJob, Mailbox, Message, Reply, SyncedAppend};

@@ -14,12 +14,11 @@ use tidegate_model::error::Error;
 use tidegate_model::metadata::command::PartitionId;
 use tidegate_model::metadata::image::Topic;
 use tidegate_storage::keys::{KeyIndex, KeyIndexConfig, RemovedRecords};
-use tidegate_types::topic_config::KeyIndexMode;
-use tidegate_types::{Offset, PartitionIndex};
+use tidegate_types::Offset;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::registry::{PartitionRegistry, Slot};
-use crate::partition::Partition;
+use crate::partition::{Partition, key_index_config};
 
 /// How often the indexes are checked, and their metrics updated, if nothing asks for that.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,15 +58,6 @@ impl IndexedReplica {
             tombstone_horizon: self.topic.history.tombstone_horizon(self.partition.id().partition),
         }
     }
-}
-
-pub(super) fn key_index_config(topic: &Topic, partition: PartitionIndex) -> Option<KeyIndexConfig> {
-    Some(KeyIndexConfig {
-        generation: topic.key_index_generation()?,
-        partition,
-        partition_count: topic.partition_count(),
-        keeps_history: topic.config.key_index == KeyIndexMode::History,
-    })
 }
 
 /// The offset below which a replica may be compacted: its last stable offset, or the end of its key index's files.
@@ -179,7 +169,7 @@ impl PartitionRegistry {
     async fn maintain(&self, replica: &IndexedReplica, flushes_all: bool) -> Result<bool, Error> {
         let partition = &replica.partition;
         let Some(index) = replica.index() else {
-            return partition.set_key_index(replica.config()).await.map(|()| true);
+            return partition.set_key_index(&replica.topic).await.map(|()| true);
         };
 
         if flushes_all

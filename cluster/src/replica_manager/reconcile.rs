@@ -16,11 +16,10 @@ use tidegate_model::tasks::{Running, run_blocking, spawn};
 use tidegate_storage::{NewLog, PartitionLog, RecoveryReport, RetiredLog};
 use tidegate_types::{PartitionIndex, TopicPartition};
 
-use super::key_indexes::key_index_config;
 use super::registry::{OpenTopic, PartitionRegistry, Slot, Slots, TopicSlots};
 use super::removal::remove_slowly;
 use crate::faults::FaultKind;
-use crate::partition::{Assignment, Partition, RoleChange, TopicContext};
+use crate::partition::{Assignment, Partition, RoleChange, TopicContext, open_key_index};
 use crate::stored::blocking;
 
 /// The number of logs that a running node creates or closes concurrently. This work mostly waits for syncs, and needs
@@ -258,9 +257,7 @@ impl PartitionRegistry {
                 log.begin_epoch(epoch)?;
             }
             // A new topic then accepts conditional appends at once. After a failure, the index is opened later.
-            if let Some(config) = key_index_config(&topic, id.partition) {
-                let _ = log.open_key_index(config, &resources);
-            }
+            let _ = open_key_index(&mut log, &topic, id.partition, &resources);
             Ok((log, report))
         };
         run_blocking(open)

@@ -100,6 +100,7 @@ impl KeyIndex {
     pub(super) fn footer(&self, offsets: Range<Offset>, misplaced_end: Offset, removed: RemovedRecords) -> Footer {
         Footer {
             generation: self.config.generation,
+            keeps_history: self.config.keeps_history,
             last_epoch: self.log.epoch_at(offsets.end.saturating_sub(1)),
             offsets,
             misplaced_end,

@@ -52,6 +52,15 @@ pub(crate) fn remove_runs(io: &dyn Io, directory: &Path) -> Result<(), Error> {
     remove_files(io, directory, &index_files(io, directory)?)
 }
 
+/// Whether a log has a readable run that was written with `key.index=history`. A history that was compacted has one.
+pub(crate) fn has_history(io: &dyn Io, directory: &Path) -> bool {
+    let footer = |run: &IndexFile| {
+        let file = io.open(&run.path).ok()?;
+        Footer::read(file.as_ref(), file.len().ok()?, &run.path).ok()
+    };
+    index_files(io, directory).unwrap_or_default().iter().filter_map(footer).any(|footer| footer.keeps_history)
+}
+
 fn remove_files(io: &dyn Io, directory: &Path, files: &[IndexFile]) -> Result<(), Error> {
     if files.is_empty() {
         return Ok(());

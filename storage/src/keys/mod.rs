@@ -51,7 +51,7 @@ use tidegate_types::{
 
 use self::entry::Entry;
 pub use self::listing::{KeyList, KeyRange, ListedKey};
-pub(crate) use self::load::remove_runs;
+pub(crate) use self::load::{has_history, remove_runs};
 use self::memtable::Memtable;
 pub use self::merge::Merge;
 pub use self::query::{KeyOffsets, KeyState, KeyWindow};
@@ -95,6 +95,10 @@ impl Tables {
     fn memtables(&self) -> impl Iterator<Item = &Arc<RwLock<Memtable>>> {
         [&self.active].into_iter().chain(&self.frozen)
     }
+
+    fn memory(&self) -> usize {
+        self.memtables().map(|table| table.read().memory()).sum()
+    }
 }
 
 /// The key index of one log. [`PartitionLog::open_key_index`](crate::PartitionLog::open_key_index) opens it. Any number
@@ -135,6 +139,11 @@ impl KeyIndex {
     /// The offset up to which the index is on disk; 0 if it has no file.
     pub fn flushed_end(&self) -> Offset {
         self.tables.load().runs.last().map_or(Offset::ZERO, |last| last.footer.offsets.end)
+    }
+
+    /// Whether the log's writer should wait for a flush that is running, so that the index does not fall behind.
+    pub fn is_nearly_full(&self) -> bool {
+        self.resources.is_nearly_full(self.tables.load().memory())
     }
 
     /// The size of the index's files, in bytes.
@@ -192,8 +201,7 @@ impl KeyIndex {
     pub fn catch_up(&self) -> Result<bool, Error> {
         let before = self.end();
         let log_end = self.log_end();
-        if before >= log_end || self.is_closed() || !self.resources.has_room(self.tables.load().active.read().memory())
-        {
+        if before >= log_end || self.is_closed() || !self.resources.has_room(self.tables.load().memory()) {
             return Ok(false);
         }
 
@@ -237,11 +245,12 @@ impl KeyIndex {
         loop {
             let _writing = self.writing.lock();
             let tables = self.tables.load();
+            let has_room = self.resources.has_room(tables.memory());
             let mut table = tables.active.write();
             if table.offsets.end > header.last_offset() {
                 return Ok(true);
             }
-            if self.is_closed() || !self.resources.has_room(table.memory()) {
+            if self.is_closed() || !has_room {
                 return Ok(false);
             }
 

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use super::page::Page;
 use crate::io::File;
 
-/// A memtable below this fraction of the limit may always grow, so that one partition whose memtables cannot be flushed
-/// does not stop the indexes of all others.
+/// An index below this fraction of the limit may always grow, so that a few partitions whose memtables cannot be flushed
+/// do not stop the indexes of all others.
 const SMALL_PART: usize = 2_048;
 
 /// The limits, caches and counters that all key indexes of a node share.
@@ -53,23 +53,31 @@ impl KeyIndexResources {
         self.memtable_bytes.load(Ordering::Relaxed) + self.pages.lock().weight
     }
 
-    fn has_used_quarters(&self, quarters: usize) -> bool {
-        self.memtable_bytes.load(Ordering::Relaxed) >= self.memtables_max / 4 * quarters
+    /// Whether an index's `own` memtables have reached `own_eighths` of the limit, or those of all indexes together have
+    /// reached `all_eighths`.
+    fn has_reached(&self, own: usize, own_eighths: usize, all_eighths: usize) -> bool {
+        let eighth = self.memtables_max / 8;
+        own >= own_eighths * eighth || self.memtable_bytes.load(Ordering::Relaxed) >= all_eighths * eighth
     }
 
-    /// Whether writers should wait for the flush that is running.
-    pub fn is_nearly_full(&self) -> bool {
-        self.has_used_quarters(3)
+    fn is_small(&self, bytes: usize) -> bool {
+        bytes <= self.memtables_max / SMALL_PART
     }
 
-    /// Whether a memtable of `bytes` should be flushed.
+    /// Whether a growing memtable of `bytes` should be flushed.
     pub(super) fn is_flush_due(&self, bytes: usize) -> bool {
-        bytes >= self.memtables_max / 4 || (self.has_used_quarters(2) && bytes >= self.memtables_max / SMALL_PART)
+        !self.is_small(bytes) && self.has_reached(bytes, 1, 5)
     }
 
-    /// Whether a memtable of `bytes` may grow.
+    /// Whether the writers of an index whose memtables have `bytes` should wait for a running flush.
+    pub(super) fn is_nearly_full(&self, bytes: usize) -> bool {
+        self.has_reached(bytes, 3, 7)
+    }
+
+    /// Whether an index whose memtables have `bytes` may grow. One index gets at most half of the memory, because an
+    /// open transaction can keep it from being flushed for minutes.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
-        !self.has_used_quarters(4) || bytes <= self.memtables_max / SMALL_PART
+        self.is_small(bytes) || !self.has_reached(bytes, 4, 8)
     }
 
     pub(super) fn new_id(&self) -> u64 {

@@ -18,7 +18,7 @@ use crate::io::{File, Io, read_exact_at};
 use crate::reader::ReadMode;
 
 const FORMAT_VERSION: u64 = 1;
-const FOOTER_FIELDS: usize = 12;
+const FOOTER_FIELDS: usize = 13;
 const FOOTER_BYTES: usize = 8 * FOOTER_FIELDS + 4;
 pub(super) const PAGE_BYTES_MAX: u64 = 64 << 10;
 
@@ -53,6 +53,7 @@ pub struct RemovedRecords {
 pub(super) struct Footer {
     /// See [`KeyIndexConfig::generation`](super::KeyIndexConfig::generation).
     pub(super) generation: u32,
+    pub(super) keeps_history: bool,
     pub(super) offsets: Range<Offset>,
     /// The leader epoch of the last offset. Two logs that agree in this have the same records up to that offset.
     pub(super) last_epoch: Option<LeaderEpoch>,
@@ -71,6 +72,7 @@ impl Footer {
         let fields: [u64; FOOTER_FIELDS] = [
             FORMAT_VERSION,
             self.generation.into(),
+            self.keeps_history.into(),
             self.offsets.start.get(),
             self.offsets.end.get(),
             self.last_epoch.map_or(u64::MAX, |epoch| epoch.get().unsigned_abs().into()),
@@ -110,6 +112,7 @@ impl Footer {
 
         Some(Self {
             generation: fields.next()?.try_into().ok()?,
+            keeps_history: fields.next()? != 0,
             offsets: Offset::new(fields.next()?)?..Offset::new(fields.next()?)?,
             last_epoch: fields.next()?.try_into().ok().map(LeaderEpoch::new),
             misplaced_end: Offset::new(fields.next()?)?,

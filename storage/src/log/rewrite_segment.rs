@@ -134,7 +134,8 @@ impl PartitionLog {
     /// file name.
     fn continue_with(&mut self, active: ActiveSegment, end: Offset, now: Moment) -> Result<(), Error> {
         if end < self.log_end {
-            self.close_key_index();
+            let _files = self.shared.lock_files();
+            self.truncate_key_index(end)?;
         }
         let mut segments = Vec::clone(&self.shared.segments.load());
         segments.pop();

@@ -1,15 +1,18 @@
 //! Writes that are conditional on the end of a key, and the deletion of a key.
 
+use std::collections::BTreeSet;
+
 use tidegate_model::error::Error;
 use tidegate_model::metadata::image::Topic;
 use tidegate_model::security::Operation;
 use tidegate_types::{Encoding, Key, Offset, PartitionIndex};
 
-use super::Produce;
 use super::error::ProduceError;
 use super::options::ProduceOptions;
+use super::part::Part;
 use super::pending::PendingProduce;
 use super::topic_rules::NewRecord;
+use super::{CheckedRecords, Produce};
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 use crate::stored::append::{Acks, Conditions, KeyCondition};
@@ -25,13 +28,28 @@ impl Conditions {
     }
 }
 
+impl CheckedRecords {
+    /// Whether these records have a key on which `later` has a condition.
+    pub(in crate::gateway) fn writes_conditional_key(&self, later: &Self) -> bool {
+        if self.topic.id != later.topic.id || later.conditions.keys.is_empty() {
+            return false;
+        }
+        let conditional = BTreeSet::from_iter(later.conditions.keys.iter().map(|it| it.key.as_bytes()));
+        self.sets
+            .iter()
+            .flat_map(|(_, set)| set.keys())
+            .any(|(key, _)| key.is_some_and(|key| conditional.contains(key)))
+    }
+}
+
 impl Produce<'_> {
     /// Makes the request conditional: it is written only if `key`, the key of the record that is pushed next, ends at
     /// `expected` and has no record in another open transaction. All conditions are checked against the state before
     /// the request.
     ///
     /// # Errors
-    /// [`Error::Key`] if the topic's key index cannot be used; [`Error::Invalid`] with `acks=none`;
+    /// [`Error::Key`] if the topic's key index cannot be used; [`Error::Access`] unless the caller may read the key;
+    /// [`Error::Invalid`] with `acks=none`;
     /// [`ProduceError::TooMany`].
     pub fn expect_key_end(&mut self, key: Option<&[u8]>, expected: Offset) -> Result<(), ProduceError> {
         self.add_content(b"expected_key_end");
@@ -52,15 +70,31 @@ impl Produce<'_> {
         // A token can supply the key. A record that still has no valid key is rejected when it is pushed.
         let rule = self.identity.as_ref().and_then(|identity| identity.scope.as_ref()?.writes.as_ref());
         let key = rule.map_or(key, |rule| rule.check(key, std::iter::empty()).unwrap_or(key));
+        // A mismatch reveals the key's end.
+        if let Some(key) = key.filter(|_| expected.is_some()) {
+            self.gateway.authorize_key(Operation::Read, self.topic.name.as_str(), key)?;
+            if self.gateway.read_filter().is_some() {
+                self.gateway.refuse_record_rules("use expected_key_end, because its filter may hide the key")?;
+            }
+        }
+
         let index = u32::try_from(self.record_count).unwrap_or(u32::MAX);
         let key = key.and_then(|key| Key::new(key).ok());
         self.conditions.keys.extend(key.map(|key| KeyCondition { key, expected, index }));
         Ok(())
     }
 
-    /// Rejects a conditional request to several partitions, because only a transaction could write all or none of it.
+    /// Rejects a conditional request that is not written at once, as one batch in one partition.
     pub(super) fn check_conditions(&self) -> Result<(), Error> {
-        if self.conditions.keys.is_empty() || self.parts.len() <= 1 {
+        if self.conditions.keys.is_empty() {
+            return Ok(());
+        }
+        // After a crash between two batches, a retry would write the rest without checking the conditions again.
+        if self.parts.iter().any(Part::is_divided) {
+            let detail = "the records of a request with expected_key_end must fit into one batch; send fewer";
+            return Err(violation("/records", "several-batches", detail));
+        }
+        if self.parts.len() <= 1 {
             return Ok(());
         }
         let detail = "a request with expected_key_end must write to one partition, but its keys belong to several; \

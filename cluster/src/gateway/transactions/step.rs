@@ -138,6 +138,12 @@ impl TransactionStep {
             return Err(violation("/expected_offset", "condition-differs", detail).into());
         }
 
+        if self.parts.iter().any(|earlier| earlier.writes_conditional_key(&part)) {
+            let detail = "an earlier write in this request changes a key that this write has expected_key_end for; \
+                          put the key's records into one write";
+            return Err(violation("/records", "condition-differs", detail).into());
+        }
+
         let all = || self.parts.iter().chain([&part]);
         if all().map(|part| part.placements.len()).sum::<usize>() > self.records_max {
             return Err(ProduceError::TooMany { what: "records", limit: self.records_max });

@@ -1,12 +1,11 @@
 //! `log repair --metadata`: restores lost metadata from the partitions' directories.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::json;
 use tidegate_cli::{Failure, Invocation};
-use tidegate_controller::rebuild::{CONFIG, rebuild};
+use tidegate_controller::rebuild::{configs_of, rebuild};
 use tidegate_model::metadata::image::ClusterSecret;
 use tidegate_storage::inspect::{FoundTopic, LostMetadata};
 use tidegate_storage::io::RealIo;
@@ -53,7 +52,7 @@ fn show(topics: &[FoundTopic], is_done: bool, invocation: &Invocation) -> Result
     let entry = |topic: &FoundTopic| {
         json!({
             "name": topic.name, "topic_id": topic.id, "partitions": topic.partitions, "missing_partitions": topic.missing,
-            "was_compacted": topic.was_compacted, "config": BTreeMap::from(CONFIG), "applied": is_done,
+            "was_compacted": topic.was_compacted, "config": configs_of(topic), "applied": is_done,
         })
     };
     let entries: Vec<_> = topics.iter().map(entry).collect();
@@ -80,5 +79,10 @@ fn note(topic: &FoundTopic) -> String {
             topic.missing.len()
         )),
     };
-    missing.into_iter().chain(topic.was_compacted.then(|| "it was compacted".to_owned())).collect::<Vec<_>>().join("; ")
+    let kind = if topic.is_history {
+        Some("it keeps key.index=history, and gets key.idle.ms=-1 instead of the configs below")
+    } else {
+        topic.was_compacted.then_some("it was compacted")
+    };
+    missing.into_iter().chain(kind.map(str::to_owned)).collect::<Vec<_>>().join("; ")
 }
