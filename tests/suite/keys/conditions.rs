@@ -150,6 +150,19 @@ fn transactions_check_their_conditions() {
     assert_fields(&execute(json!([expecting(&to, 0, 0)])), &changed(0, end));
 }
 
+/// The later write would see the earlier one, although conditions are checked against the state before the request.
+#[test]
+fn a_condition_cannot_follow_a_write_of_its_key() {
+    let node = Node::start(1, &lookup());
+    let execute = |key: &str| {
+        let parts = [json!({"key": "a", "value": 1}), expecting(key, 0, 2)];
+        let body = json!({"produce": parts.map(|record| json!({"topic": "t", "records": [record]}))});
+        node.caller.call("POST", "/v1/transactions/execute", &body).unwrap()
+    };
+    assert_problem(&execute("a"), 422, "validation-failed");
+    assert_eq!(execute("b").json()["state"], "committed");
+}
+
 /// Both keys are in one partition, whose last stable offset stays at the open transaction.
 #[test]
 fn an_open_transaction_blocks_only_its_own_keys() {

@@ -124,3 +124,29 @@ fn lost_and_damaged_index_files_are_rebuilt() {
         scope.spawn(|| check_rebuild(|file| edit(file, |bytes| bytes[20] ^= 1)));
     });
 }
+
+/// `log repair --metadata` recognises a history by its index files. Any other topic loses its index and those files.
+#[test]
+fn rebuilt_metadata_keeps_a_history() {
+    let lag = json!({"max.compaction.lag.ms": "300"});
+    let Node { process, caller, data } = Node::start(1, &history(&lag));
+    let config = merged(json!({"key.index": "lookup", "cleanup.policy": "compact"}), &lag);
+    caller.must("PUT", "/v1/topics/other", &json!({"partitions": 1, "config": config})).unwrap();
+    caller.must("POST", "/v1/topics/other/records", &json!({"records": [{"key": "a", "value": 1}]})).unwrap();
+    put(&caller, "a", 1);
+    put(&caller, "a", 2);
+    let has_files = || ["t-0", "other-0"].map(|partition| !index_files(&data.path().join(partition)).is_empty());
+    process.until("both indexes have a file", || has_files() == [true, true]);
+    process.terminate().unwrap();
+    process.wait().unwrap();
+
+    fs::remove_dir_all(data.path().join("metadata")).unwrap();
+    let repair = ["log", "repair", "--metadata", data.path().to_str().unwrap(), "--yes"];
+    let (code, _, err) = tidegate_tests::process::run(&repair).unwrap();
+    assert_eq!((code, has_files()), (Some(0), [true, false]), "{err}");
+
+    let process = Process::start(data.path()).unwrap();
+    let caller = Caller::anonymous(process.address());
+    assert_eq!(get(&caller, "").json()["config"]["key.index"]["value"], "history");
+    assert_eq!(values_of(&once_built(&caller, "/keys/a/records")), json!([1, 2]));
+}

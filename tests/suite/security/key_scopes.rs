@@ -130,6 +130,34 @@ fn deleting_a_key_needs_the_action() {
     assert_eq!(call(&ann(&backend, &["read"]), "GET", "~/keys/ann%2F1", &NULL), 403);
 }
 
+/// A mismatch reveals a key's end, so a condition needs `read`, and no filter may hide the key.
+#[test]
+fn a_condition_needs_permission_to_read() {
+    let node = chat(&[]);
+    let filtered = json!({"actions": ["read", "write"], "topics": [{"name": "t"}], "filter": "key == 'ben/1'"});
+    let conditional = json!({"records": [{"key": "ann/1", "value": 1, "expected_key_end": 0}]});
+    for (caller, expected) in [
+        (ann(&node.admin, &["read", "write", "delete"]), 409),
+        (ann(&node.admin, &["write", "delete"]), 403),
+        (node.admin.user("writer", &["allow write topic t"]).unwrap(), 403),
+        (node.admin.mint(&json!({"scope": filtered})).unwrap(), 403),
+    ] {
+        assert_eq!(say(&caller, "ann/1", "no condition"), 200);
+        assert_eq!(call(&caller, "POST", "~/records", &conditional), expected);
+        assert_eq!(call(&caller, "DELETE", "~/keys/ann%2F1?expected_key_end=0", &NULL), expected);
+    }
+}
+
+/// A stream through the index would reveal how many of the key's records the filter hides.
+#[test]
+fn a_token_with_keys_and_a_filter_cannot_stream() {
+    let node = chat(&[]);
+    let mut scope = scope(&["read"]);
+    scope["filter"] = json!("key == 'ann/2'");
+    let filtered = node.admin.mint(&json!({"scope": scope})).unwrap();
+    assert_eq!(call(&filtered, "GET", "~/stream?key=ann%2F1&at=earliest&follow=false", &NULL), 403);
+}
+
 /// Neither a minted token nor a new token on a socket can change the keys, and a subscription gets only its key.
 #[test]
 fn the_keys_cannot_be_widened() {
@@ -158,6 +186,18 @@ fn the_keys_cannot_be_widened() {
     let mut wide = node.admin.socket().unwrap();
     wide.send(&json!({"op": "auth", "id": 1, "token": ann.token})).unwrap();
     assert_eq!(until(&mut wide, &["ok", "error"])["problem"]["code"], "forbidden");
+}
+
+/// A stored ticket is bound to its path, which names another key with `key_encoding`: here `ann/1`.
+#[test]
+fn a_stored_ticket_is_refused_with_a_key_encoding() {
+    let node = chat(&[]);
+    let path = format!("{TOPIC}/keys/YW5uLzE");
+    let read = |query: &str| {
+        let created = node.admin.must("POST", TICKETS, &json!({"path": path})).unwrap();
+        status(&node.admin.with(""), &format!("{path}?{query}ticket={}", created["ticket"].as_str().unwrap()))
+    };
+    assert_eq!(["", "key_encoding=base64url&"].map(read), [404, 401]);
 }
 
 fn sign(caller: &Caller, rest: &str, lifetime_ms: u64) -> String {

@@ -30,6 +30,7 @@ mod coordinator;
 mod durability;
 mod health;
 mod journal;
+mod keys;
 mod losses;
 mod markers;
 mod peer;

@@ -60,7 +60,7 @@ pub(super) struct IndexedLog {
     pub(super) is_damaged: bool,
     pub(super) random: SplitMix,
     topic: TopicConfig,
-    resources: Arc<KeyIndexResources>,
+    pub(super) resources: Arc<KeyIndexResources>,
     epoch: i32,
     /// The records of each key, including those that were trimmed or compacted.
     written: BTreeMap<Vec<u8>, Vec<Written>>,

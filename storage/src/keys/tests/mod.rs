@@ -1,12 +1,14 @@
 //! Tests of the key index of one log on a simulated disk.
 
+use std::sync::Arc;
+
 use tidegate_types::{Codec, Key, Offset, PartitionIndex};
 
 use self::expected::merge;
 use self::fixture::{IndexedLog, at, moment};
 use super::{KeyList, ListedKey};
 use crate::inspect;
-use crate::io::{Io, read_small, write_atomically};
+use crate::io::{Failure, FaultPlan, Io, Operation, read_small, write_atomically};
 
 pub(crate) mod expected;
 mod fixture;
@@ -250,4 +252,40 @@ fn records_age_with_their_segment() {
     for (age_ms, end) in [(3_000, 0), (2_999, 1), (2_000, 1), (1_999, 3), (1_000, 3), (999, 4)] {
         assert_eq!(log.log.reader().end_older_than(age_ms, at(4), moment(4_000)), at(end), "{age_ms} ms");
     }
+}
+
+/// An index that an open transaction keeps from being flushed does not take the memory of the others.
+#[test]
+fn a_full_index_leaves_room_for_another() {
+    let mut full = IndexedLog::new(false, 300_000);
+    let index = full.index();
+    for _ in 0..40 {
+        full.append(&[(&b"a"[..], false); 500], Some(1), Codec::None);
+    }
+    assert!(index.lag() > 0);
+
+    let mut other = IndexedLog::new(false, 300_000);
+    other.resources = Arc::clone(&full.resources);
+    let index = other.index();
+    other.write("a b c d e f g h i j k l");
+    assert_eq!(index.lag(), 0);
+}
+
+/// If the repair after a failed sync shortens the log, it removes the run that lists the lost records.
+#[test]
+fn a_repair_removes_the_runs_of_lost_records() {
+    let mut shortened = 0;
+    for seed in 1..40 {
+        let mut log = flushed(false, "a b");
+        let path = log.run_paths().remove(0);
+        let failure = Failure { on: Some(Operation::Sync), skip: 0, times: 1, kind: std::io::ErrorKind::Other };
+        log.disk.set_plan(FaultPlan { failures: vec![failure], seed, ..FaultPlan::default() });
+        assert!(log.log.sync().is_err());
+        log.log.repair(moment(log.now)).unwrap();
+
+        let is_shortened = log.log.log_end() < at(2);
+        assert_eq!(log.disk.length(&path).is_err(), is_shortened, "seed {seed}");
+        shortened += usize::from(is_shortened);
+    }
+    assert!(shortened > 0);
 }

@@ -105,3 +105,6 @@ pub(super) fn check(append: &Append, generation: Option<u32>, states: Option<&Ke
     }
     states.map_or(Ok(()), |states| states.check(append))
 }
+
+#[cfg(test)]
+mod tests;
