@@ -50,7 +50,7 @@ use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
 use crate::replica_manager::{PartitionRegistry, RoleChanges};
 use crate::subscription::chunks::Chunks;
-use crate::subscription::{FetchContext, KeyIndexes, KeyWatches};
+use crate::subscription::{FetchContext, KeyWatches, StateIndexes};
 
 /// The dependencies from which a broker is started. Nothing else may write to the store while the broker runs.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ struct Inner {
     chunks: Chunks,
     transactions: Arc<Coordinators<TransactionCoordinator>>,
     markers: MarkerSender,
-    key_indexes: KeyIndexes,
+    state_indexes: StateIndexes,
     key_watches: KeyWatches,
     rates: Mutex<RateHistory>,
     recent_changes: Mutex<RecentChanges>,
@@ -163,7 +163,7 @@ impl Broker {
             chunks: Chunks::default(),
             transactions,
             markers,
-            key_indexes: KeyIndexes::default(),
+            state_indexes: StateIndexes::default(),
             key_watches: KeyWatches::default(),
             rates: Mutex::default(),
             recent_changes: Mutex::default(),
@@ -353,8 +353,8 @@ impl Broker {
     }
 
     /// The in-memory indexes that map each record key to the offset of its latest record.
-    pub(crate) fn key_indexes(&self) -> &KeyIndexes {
-        &self.inner.key_indexes
+    pub(crate) fn state_indexes(&self) -> &StateIndexes {
+        &self.inner.state_indexes
     }
 
     /// The readers on this node that wait for a key's records.

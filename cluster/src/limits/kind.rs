@@ -56,7 +56,7 @@ kinds! {
     Subscriptions "subscription_bytes" "the memory of live subscriptions",
     Filters "filter_bytes" "memory for read filters",
     Messages "message_bytes" "large messages to slow clients",
-    KeyIndexes "key_index_bytes" "indexes of the latest records of keys",
+    StateIndexes "state_index_bytes" "indexes of the latest records of keys",
     KeyLists "key_list_bytes" "lists of the latest records of keys",
     Queues "queue_bytes" "memory for queue state on the node",
     QueueReads "queue_read_bytes" "batches that are read for queues",

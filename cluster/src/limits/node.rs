@@ -24,7 +24,7 @@ fn size_of(kind: LimitKind, limits: &Limits, cores: usize) -> usize {
     match kind {
         Requests | Responses => limits.in_flight_bytes,
         KafkaFrames | KafkaReserve | KafkaRequests | KafkaResponses => limits.in_flight_bytes / 2,
-        KafkaJoins | Subscriptions | Filters | Messages | KeyIndexes | QueueReads | Pushes => 256 << 20,
+        KafkaJoins | Subscriptions | Filters | Messages | StateIndexes | QueueReads | Pushes => 256 << 20,
         // Each large body is copied into `Requests`, where small requests need room too.
         Uploads => limits.in_flight_bytes / 8,
         UploadReserve => limits.in_flight_bytes / 2,

@@ -206,7 +206,7 @@ pub fn is_idle() -> Result<(), String> {
         }
 
         // These limits count state that outlives a request.
-        let kinds = LimitKind::ALL.iter().filter(|kind| !matches!(kind, LimitKind::Queues | LimitKind::KeyIndexes));
+        let kinds = LimitKind::ALL.iter().filter(|kind| !matches!(kind, LimitKind::Queues | LimitKind::StateIndexes));
         let _runtime = machine.process().map(|process| process.runtime().enter());
         let mut limits = kinds.map(|kind| gateway.limit(*kind).whole().clone()).chain(Limit::all_with_metrics());
         if let Some(limit) = limits.find(|limit| limit.used() > 0) {

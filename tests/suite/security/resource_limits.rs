@@ -210,7 +210,7 @@ fn key_indexes_have_an_owner() {
         .must("POST", "/v1/topics/state/records", &json!({"records": [{"key": "k".repeat(5_000), "value": 1}]}))
         .unwrap();
     greedy.must("GET", "/v1/topics/state/stream?at=state&follow=false", &NULL).unwrap();
-    holds(&node, "key_index_bytes", 5_000..6_000);
+    holds(&node, "state_index_bytes", 5_000..6_000);
 }
 
 /// The groups of a user take only a part of their coordinator, also after a crash. Only administrators see their owner.

@@ -118,8 +118,8 @@ impl Gateway {
         let readable = log.readable()?;
         let mut index = self
             .broker
-            .key_indexes()
-            .get(log.version(), readable.start, from, self.limit(LimitKind::KeyIndexes))
+            .state_indexes()
+            .get(log.version(), readable.start, from, self.limit(LimitKind::StateIndexes))
             .await?
             .lock_owned()
             .await;

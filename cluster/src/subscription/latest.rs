@@ -34,16 +34,16 @@ pub struct LatestOffsets {
     _memory: Permit,
 }
 
-type SharedIndex = Arc<tokio::sync::Mutex<KeyIndex>>;
+type SharedIndex = Arc<tokio::sync::Mutex<StateIndex>>;
 
 /// A node's in-memory indexes from each record key to the offset of its latest record.
 #[derive(Debug, Default)]
-pub(crate) struct KeyIndexes {
+pub(crate) struct StateIndexes {
     /// For each log, the cached index that starts at the log start.
     kept: Mutex<HashMap<LogVersion, SharedIndex>>,
 }
 
-impl KeyIndexes {
+impl StateIndexes {
     /// Returns a key index that covers the records from offset `from`, or can be extended to cover them. A new index
     /// counts against the `memory` limit until it is dropped.
     ///
@@ -56,7 +56,8 @@ impl KeyIndexes {
         from: Offset,
         memory: &Limit,
     ) -> Result<SharedIndex, Error> {
-        let new = |start| Ok::<_, Error>(Arc::new(tokio::sync::Mutex::new(KeyIndex::new(start, INDEX_BYTES, memory)?)));
+        let new =
+            |start| Ok::<_, Error>(Arc::new(tokio::sync::Mutex::new(StateIndex::new(start, INDEX_BYTES, memory)?)));
         let shared = {
             let mut kept = self.kept.lock();
             let is_crowded = || memory.whole().used() > memory.whole().size() / 2;
@@ -67,7 +68,7 @@ impl KeyIndexes {
         };
         let mut index = shared.lock().await;
         if index.end <= log_start {
-            *index = KeyIndex::new(log_start, INDEX_BYTES, memory)?;
+            *index = StateIndex::new(log_start, INDEX_BYTES, memory)?;
         }
         if from < index.end || from == index.start { Ok(Arc::clone(&shared)) } else { new(from) }
     }
@@ -75,7 +76,7 @@ impl KeyIndexes {
 
 /// Maps each record key to the offset of its latest record in the offset range `start..end`.
 #[derive(Debug)]
-pub(crate) struct KeyIndex {
+pub(crate) struct StateIndex {
     start: Offset,
     pub(crate) end: Offset,
     latest: HashMap<Box<[u8]>, LatestRecord>,
@@ -89,7 +90,7 @@ struct LatestRecord {
     is_tombstone: bool,
 }
 
-impl KeyIndex {
+impl StateIndex {
     fn new(start: Offset, bytes_max: usize, memory: &Limit) -> Result<Self, Error> {
         Ok(Self { start, end: start, latest: HashMap::new(), memory: memory.admit(size_of::<Self>())?, bytes_max })
     }
@@ -179,7 +180,7 @@ mod tests {
             let mut next = Offset::ZERO;
             let mut sent = Vec::new();
             while next < offset(log.len()) {
-                let mut index = KeyIndex::new(next, size_of::<KeyIndex>() + keys_max * ENTRY_BYTES, &memory).unwrap();
+                let mut index = StateIndex::new(next, size_of::<StateIndex>() + keys_max * ENTRY_BYTES, &memory).unwrap();
                 index.extend(batch.clone().into(), offset(log.len())).unwrap();
                 prop_assert!(index.len() <= keys_max);
                 let latest = index.offsets(next, next > Offset::ZERO, &memory).unwrap();
