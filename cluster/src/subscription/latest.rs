@@ -44,7 +44,7 @@ pub(crate) struct StateIndexes {
 }
 
 impl StateIndexes {
-    /// Returns a key index that covers the records from offset `from`, or can be extended to cover them. A new index
+    /// Returns an index that covers the records from offset `from`, or can be extended to cover them. A new index
     /// counts against the `memory` limit until it is dropped.
     ///
     /// # Errors
