@@ -11,8 +11,8 @@ use super::start::LiveStart;
 use crate::error::ApiError;
 use crate::filter::Filter;
 
-/// Returns the partitions that a request selects with its fields `partitions` and `key_partition_only`; `None` if it selects
-/// none. `place` prefixes field names in errors: `?` for a query, `/` for JSON.
+/// Returns the partitions that a request selects with its fields `partitions` and `key_partition_only`; `None` if it
+/// selects none. `place` prefixes field names in errors: `?` for a query, `/` for JSON.
 ///
 /// # Errors
 /// 404 `topic-not-found`; 422 `validation-failed` for `key_partition_only` without a key or together with `partitions`.

@@ -66,8 +66,8 @@ impl KeyIndexing {
         Arc::new(Self { resources, wanted, progress: watch::Sender::new(()), is_flushing: watch::Sender::new(false) })
     }
 
-    /// Whether the leader of a partition with this index should delay its writes. Leaders wait only for a running flush, so an
-    /// open transaction or a full disk makes an index fall behind, and does not stop the writes.
+    /// Whether the leader of a partition with this index should delay its writes. Leaders wait only for a running
+    /// flush, so an open transaction or a full disk makes an index fall behind, and does not stop the writes.
     pub(super) fn delays_writes(&self, index: &KeyIndex) -> bool {
         index.is_nearly_full() && *self.is_flushing.borrow()
     }

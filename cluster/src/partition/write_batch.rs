@@ -23,8 +23,8 @@ const WRITE_BYTES_MAX: usize = 4 << 20;
 /// The minimum size of a write whose sync may overlap with the next write. Overlapping a smaller write gains nothing.
 const OVERLAP_BYTES_MIN: usize = 64 << 10;
 
-/// The maximum size of a batch that several appends share in an indexed topic, where a read by key reads the whole batch
-/// for one record.
+/// The maximum size of a batch that several appends share in an indexed topic, where a read by key reads the whole
+/// batch for one record.
 const INDEXED_BYTES_MAX: usize = 16 << 10;
 
 /// The batches that one write appends to a log.

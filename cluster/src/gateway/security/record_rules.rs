@@ -6,8 +6,8 @@
 //! | `filter` | each reader that decodes records; a queue with the same filter | stored batches, other queues |
 //! | `keys` | each produce of records; reads of a key | everything that names no key |
 //!
-//! A token with any of these rules may not set up a queue, because the node writes dead letters and pushes records without
-//! applying the token's rules.
+//! A token with any of these rules may not set up a queue, because the node writes dead letters and pushes records
+//! without applying the token's rules.
 
 use std::sync::Arc;
 
