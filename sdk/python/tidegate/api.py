@@ -113,6 +113,10 @@ OPERATIONS = {
     "exportCsv": Operation('GET', '/v1/topics/{topic}/export.csv', 'always', False, None),
     "exportNdjson": Operation('GET', '/v1/topics/{topic}/export.ndjson', 'always', False, None),
     "getTopicHistory": Operation('GET', '/v1/topics/{topic}/history', 'always', True, None),
+    "listKeys": Operation('GET', '/v1/topics/{topic}/keys', 'always', True, None),
+    "fetchKeyValue": Operation('GET', '/v1/topics/{topic}/keys/{key}', 'always', False, None),
+    "deleteKey": Operation('DELETE', '/v1/topics/{topic}/keys/{key}', 'key', True, None),
+    "fetchKeyRecords": Operation('GET', '/v1/topics/{topic}/keys/{key}/records', 'always', True, None),
     "fetchBatches": Operation('GET', '/v1/topics/{topic}/partitions/{partition}/batches', 'always', False, None),
     "produceBatches": Operation('POST', '/v1/topics/{topic}/partitions/{partition}/batches', 'key', True, 'application/vnd.tidegate.batches'),
     "getOffsets": Operation('GET', '/v1/topics/{topic}/partitions/{partition}/offsets', 'always', True, None),
@@ -674,6 +678,26 @@ class Api:
         result: types.TopicHistory = self._send(Call(OPERATIONS["getTopicHistory"], path={"topic": topic}))
         return result
 
+    def list_keys(self, topic: str, *, prefix: str | None = None, key_encoding: Literal["percent", "base64url"] | None = None, limit: int | None = None, page_token: str | None = None) -> types.KeyPage:
+        """List keys."""
+        result: types.KeyPage = self._send(Call(OPERATIONS["listKeys"], path={"topic": topic}, query={"prefix": prefix, "key_encoding": key_encoding, "limit": limit, "page_token": page_token}))
+        return result
+
+    def fetch_key_value(self, topic: str, key: str, *, key_encoding: Literal["percent", "base64url"] | None = None) -> bytes:
+        """Fetch a key's latest value."""
+        result: bytes = self._send(Call(OPERATIONS["fetchKeyValue"], path={"topic": topic, "key": key}, query={"key_encoding": key_encoding}))
+        return result
+
+    def delete_key(self, topic: str, key: str, *, key_encoding: Literal["percent", "base64url"] | None = None, expected_key_end: int | None = None, timeout_ms: int | None = None, idempotency_key: str | None = None) -> types.ProduceResponse:
+        """Delete a key."""
+        result: types.ProduceResponse = self._send(Call(OPERATIONS["deleteKey"], path={"topic": topic, "key": key}, query={"key_encoding": key_encoding, "expected_key_end": expected_key_end, "timeout_ms": timeout_ms}, header={"Idempotency-Key": idempotency_key}))
+        return result
+
+    def fetch_key_records(self, topic: str, key: str, *, key_encoding: Literal["percent", "base64url"] | None = None, offset: int | None = None, timestamp: int | None = None, tail: int | None = None, at: Literal["earliest", "latest"] | None = None, cursor: str | None = None, offset_reset: str | None = None, max_records: int | None = None, max_bytes: int | None = None, max_wait_ms: int | None = None, encoding: Literal["auto", "json", "text", "base64"] | None = None) -> types.KeyRecordsPage:
+        """Fetch a key's records."""
+        result: types.KeyRecordsPage = self._send(Call(OPERATIONS["fetchKeyRecords"], path={"topic": topic, "key": key}, query={"key_encoding": key_encoding, "offset": offset, "timestamp": timestamp, "tail": tail, "at": at, "cursor": cursor, "offset_reset": offset_reset, "max_records": max_records, "max_bytes": max_bytes, "max_wait_ms": max_wait_ms, "encoding": encoding}))
+        return result
+
     def fetch_batches(self, topic: str, partition: int, *, offset: int | None = None, timestamp: int | None = None, tail: int | None = None, at: Literal["earliest", "latest"] | None = None, offset_reset: str | None = None, max_bytes: int | None = None, min_bytes: int | None = None, max_wait_ms: int | None = None, rack: str | None = None, isolation: Literal["read_committed", "read_uncommitted"] | None = None) -> bytes:
         """Fetch stored batches."""
         result: bytes = self._send(Call(OPERATIONS["fetchBatches"], path={"topic": topic, "partition": partition}, query={"offset": offset, "timestamp": timestamp, "tail": tail, "at": at, "offset_reset": offset_reset, "max_bytes": max_bytes, "min_bytes": min_bytes, "max_wait_ms": max_wait_ms, "rack": rack, "isolation": isolation}))
@@ -709,9 +733,9 @@ class Api:
         result: types.PartitionTrimmed = self._send(Call(OPERATIONS["trimPartition"], path={"topic": topic, "partition": partition}, body=body))
         return result
 
-    def produce_raw(self, topic: str, body: bytes, *, partition: int | None = None, keep_headers: str | None = None, acks: Literal["all", "leader", "none"] | None = None, timeout_ms: int | None = None, expected_offset: int | None = None, delay_ms: int | None = None, deliver_at: int | None = None, ttl_ms: int | None = None, priority: int | None = None, idempotency_key: str | None = None, record_key: str | None = None, record_key_base64: str | None = None, record_timestamp: int | None = None, record_partition: int | None = None) -> types.ProduceResponse | None:
+    def produce_raw(self, topic: str, body: bytes, *, partition: int | None = None, keep_headers: str | None = None, acks: Literal["all", "leader", "none"] | None = None, timeout_ms: int | None = None, expected_offset: int | None = None, expected_key_end: int | None = None, delay_ms: int | None = None, deliver_at: int | None = None, ttl_ms: int | None = None, priority: int | None = None, idempotency_key: str | None = None, record_key: str | None = None, record_key_base64: str | None = None, record_timestamp: int | None = None, record_partition: int | None = None) -> types.ProduceResponse | None:
         """Produce the body as one record."""
-        result: types.ProduceResponse | None = self._send(Call(OPERATIONS["produceRaw"], path={"topic": topic}, query={"partition": partition, "keep_headers": keep_headers, "acks": acks, "timeout_ms": timeout_ms, "expected_offset": expected_offset, "delay_ms": delay_ms, "deliver_at": deliver_at, "ttl_ms": ttl_ms, "priority": priority}, header={"Idempotency-Key": idempotency_key, "Record-Key": record_key, "Record-Key-Base64": record_key_base64, "Record-Timestamp": record_timestamp, "Record-Partition": record_partition}, body=body))
+        result: types.ProduceResponse | None = self._send(Call(OPERATIONS["produceRaw"], path={"topic": topic}, query={"partition": partition, "keep_headers": keep_headers, "acks": acks, "timeout_ms": timeout_ms, "expected_offset": expected_offset, "expected_key_end": expected_key_end, "delay_ms": delay_ms, "deliver_at": deliver_at, "ttl_ms": ttl_ms, "priority": priority}, header={"Idempotency-Key": idempotency_key, "Record-Key": record_key, "Record-Key-Base64": record_key_base64, "Record-Timestamp": record_timestamp, "Record-Partition": record_partition}, body=body))
         return result
 
     def produce_records(self, topic: str, body: types.ProduceRequest, *, acks: Literal["all", "leader", "none"] | None = None, timeout_ms: int | None = None, idempotency_key: str | None = None) -> types.ProduceResponse:
@@ -1321,6 +1345,26 @@ class AsyncApi:
         result: types.TopicHistory = await self._send(Call(OPERATIONS["getTopicHistory"], path={"topic": topic}))
         return result
 
+    async def list_keys(self, topic: str, *, prefix: str | None = None, key_encoding: Literal["percent", "base64url"] | None = None, limit: int | None = None, page_token: str | None = None) -> types.KeyPage:
+        """List keys."""
+        result: types.KeyPage = await self._send(Call(OPERATIONS["listKeys"], path={"topic": topic}, query={"prefix": prefix, "key_encoding": key_encoding, "limit": limit, "page_token": page_token}))
+        return result
+
+    async def fetch_key_value(self, topic: str, key: str, *, key_encoding: Literal["percent", "base64url"] | None = None) -> bytes:
+        """Fetch a key's latest value."""
+        result: bytes = await self._send(Call(OPERATIONS["fetchKeyValue"], path={"topic": topic, "key": key}, query={"key_encoding": key_encoding}))
+        return result
+
+    async def delete_key(self, topic: str, key: str, *, key_encoding: Literal["percent", "base64url"] | None = None, expected_key_end: int | None = None, timeout_ms: int | None = None, idempotency_key: str | None = None) -> types.ProduceResponse:
+        """Delete a key."""
+        result: types.ProduceResponse = await self._send(Call(OPERATIONS["deleteKey"], path={"topic": topic, "key": key}, query={"key_encoding": key_encoding, "expected_key_end": expected_key_end, "timeout_ms": timeout_ms}, header={"Idempotency-Key": idempotency_key}))
+        return result
+
+    async def fetch_key_records(self, topic: str, key: str, *, key_encoding: Literal["percent", "base64url"] | None = None, offset: int | None = None, timestamp: int | None = None, tail: int | None = None, at: Literal["earliest", "latest"] | None = None, cursor: str | None = None, offset_reset: str | None = None, max_records: int | None = None, max_bytes: int | None = None, max_wait_ms: int | None = None, encoding: Literal["auto", "json", "text", "base64"] | None = None) -> types.KeyRecordsPage:
+        """Fetch a key's records."""
+        result: types.KeyRecordsPage = await self._send(Call(OPERATIONS["fetchKeyRecords"], path={"topic": topic, "key": key}, query={"key_encoding": key_encoding, "offset": offset, "timestamp": timestamp, "tail": tail, "at": at, "cursor": cursor, "offset_reset": offset_reset, "max_records": max_records, "max_bytes": max_bytes, "max_wait_ms": max_wait_ms, "encoding": encoding}))
+        return result
+
     async def fetch_batches(self, topic: str, partition: int, *, offset: int | None = None, timestamp: int | None = None, tail: int | None = None, at: Literal["earliest", "latest"] | None = None, offset_reset: str | None = None, max_bytes: int | None = None, min_bytes: int | None = None, max_wait_ms: int | None = None, rack: str | None = None, isolation: Literal["read_committed", "read_uncommitted"] | None = None) -> bytes:
         """Fetch stored batches."""
         result: bytes = await self._send(Call(OPERATIONS["fetchBatches"], path={"topic": topic, "partition": partition}, query={"offset": offset, "timestamp": timestamp, "tail": tail, "at": at, "offset_reset": offset_reset, "max_bytes": max_bytes, "min_bytes": min_bytes, "max_wait_ms": max_wait_ms, "rack": rack, "isolation": isolation}))
@@ -1356,9 +1400,9 @@ class AsyncApi:
         result: types.PartitionTrimmed = await self._send(Call(OPERATIONS["trimPartition"], path={"topic": topic, "partition": partition}, body=body))
         return result
 
-    async def produce_raw(self, topic: str, body: bytes, *, partition: int | None = None, keep_headers: str | None = None, acks: Literal["all", "leader", "none"] | None = None, timeout_ms: int | None = None, expected_offset: int | None = None, delay_ms: int | None = None, deliver_at: int | None = None, ttl_ms: int | None = None, priority: int | None = None, idempotency_key: str | None = None, record_key: str | None = None, record_key_base64: str | None = None, record_timestamp: int | None = None, record_partition: int | None = None) -> types.ProduceResponse | None:
+    async def produce_raw(self, topic: str, body: bytes, *, partition: int | None = None, keep_headers: str | None = None, acks: Literal["all", "leader", "none"] | None = None, timeout_ms: int | None = None, expected_offset: int | None = None, expected_key_end: int | None = None, delay_ms: int | None = None, deliver_at: int | None = None, ttl_ms: int | None = None, priority: int | None = None, idempotency_key: str | None = None, record_key: str | None = None, record_key_base64: str | None = None, record_timestamp: int | None = None, record_partition: int | None = None) -> types.ProduceResponse | None:
         """Produce the body as one record."""
-        result: types.ProduceResponse | None = await self._send(Call(OPERATIONS["produceRaw"], path={"topic": topic}, query={"partition": partition, "keep_headers": keep_headers, "acks": acks, "timeout_ms": timeout_ms, "expected_offset": expected_offset, "delay_ms": delay_ms, "deliver_at": deliver_at, "ttl_ms": ttl_ms, "priority": priority}, header={"Idempotency-Key": idempotency_key, "Record-Key": record_key, "Record-Key-Base64": record_key_base64, "Record-Timestamp": record_timestamp, "Record-Partition": record_partition}, body=body))
+        result: types.ProduceResponse | None = await self._send(Call(OPERATIONS["produceRaw"], path={"topic": topic}, query={"partition": partition, "keep_headers": keep_headers, "acks": acks, "timeout_ms": timeout_ms, "expected_offset": expected_offset, "expected_key_end": expected_key_end, "delay_ms": delay_ms, "deliver_at": deliver_at, "ttl_ms": ttl_ms, "priority": priority}, header={"Idempotency-Key": idempotency_key, "Record-Key": record_key, "Record-Key-Base64": record_key_base64, "Record-Timestamp": record_timestamp, "Record-Partition": record_partition}, body=body))
         return result
 
     async def produce_records(self, topic: str, body: types.ProduceRequest, *, acks: Literal["all", "leader", "none"] | None = None, timeout_ms: int | None = None, idempotency_key: str | None = None) -> types.ProduceResponse:

@@ -252,8 +252,10 @@ class CreateReassignment(TypedDict):
 class CreateTicket(TypedDict):
     """A request for a ticket, which is a credential that can be put in the URL of a GET request to one path."""
 
+    expires_in_ms: NotRequired[int]
     path: str
     reusable: NotRequired[bool]
+    signed: NotRequired[bool]
 
 
 class CreateToken(TypedDict):
@@ -707,6 +709,36 @@ class KafkaRestOffset(TypedDict):
     partition: Any
 
 
+class KeyPage(TypedDict):
+    """A page of keys, ordered by their bytes."""
+
+    items: list["KeySummary"]
+    next_page_token: NotRequired[str]
+
+
+class KeyRecordsPage(TypedDict):
+    """Records of one key, and the offset for the next request."""
+
+    caught_up: bool
+    high_watermark: int
+    key_end: int
+    last_stable_offset: NotRequired[int]
+    log_start_offset: int
+    next_offset: int
+    partition: int
+    poll_after_ms: int
+    records: list["FetchedRecord"]
+
+
+class KeySummary(TypedDict):
+    """A key in a list. It has exactly one of `key` and `key_base64`."""
+
+    key: NotRequired[str]
+    key_base64: NotRequired[str]
+    key_end: int
+    partition: int
+
+
 class LastOffset(TypedDict):
     """The last record that a stream wrote to a partition."""
 
@@ -995,6 +1027,7 @@ class Problem(TypedDict):
     earliest_offset: NotRequired[int]
     error_code: NotRequired[int]
     errors: NotRequired[list["ProblemItem"]]
+    expected_key_end: NotRequired[int]
     expected_offset: NotRequired[int]
     expected_seq: NotRequired[int]
     field: NotRequired[str]
@@ -1002,6 +1035,7 @@ class Problem(TypedDict):
     in_doubt: NotRequired[bool]
     index: NotRequired[int]
     instance: str
+    key_end: NotRequired[int]
     last: NotRequired[list["LastOffset"]]
     latest_offset: NotRequired[int]
     leader: NotRequired[int]
@@ -1055,6 +1089,7 @@ class ProduceRecord(TypedDict):
     base64: NotRequired[str]
     delay_ms: NotRequired[int]
     deliver_at: NotRequired[int]
+    expected_key_end: NotRequired[int]
     headers: NotRequired[list["RecordHeader"]]
     key: NotRequired[str]
     key_base64: NotRequired[str]
@@ -1576,6 +1611,7 @@ class ScopeDetail(TypedDict):
     cluster: NotRequired[bool]
     filter: NotRequired[str]
     groups: NotRequired[list["PatternDetail"]]
+    keys: NotRequired[list["PatternDetail"]]
     topics: NotRequired[list["PatternDetail"]]
     transactional_ids: NotRequired[list["PatternDetail"]]
     writes: NotRequired["WritesDetail"]
@@ -1737,6 +1773,7 @@ class TokenScope(TypedDict):
     cluster: NotRequired[bool]
     filter: NotRequired[str]
     groups: NotRequired[list["NameOrPrefix"]]
+    keys: NotRequired[list["NameOrPrefix"]]
     topics: NotRequired[list["NameOrPrefix"]]
     transactional_ids: NotRequired[list["NameOrPrefix"]]
     writes: NotRequired["TokenWrites"]

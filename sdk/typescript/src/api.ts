@@ -217,6 +217,14 @@ export interface Api {
   exportNdjson(request: { path: { 'topic': string }; query?: { 'order'?: "oldest" | "newest"; 'partitions'?: string; 'key_partition_only'?: boolean; 'from_offset'?: number; 'to_offset'?: number; 'from_timestamp'?: number; 'to_timestamp'?: number; 'key'?: string; 'key_prefix'?: string; 'contains'?: string; 'header'?: Array<string>; 'filter'?: string; 'skip_expired'?: boolean } } & CallOptions): Promise<Uint8Array>;
   /** Get a topic's history. */
   getTopicHistory(request: { path: { 'topic': string } } & CallOptions): Promise<types.TopicHistory>;
+  /** List keys. */
+  listKeys(request: { path: { 'topic': string }; query?: { 'prefix'?: string; 'key_encoding'?: "percent" | "base64url"; 'limit'?: number; 'page_token'?: string } } & CallOptions): Promise<types.KeyPage>;
+  /** Fetch a key's latest value. */
+  fetchKeyValue(request: { path: { 'topic': string; 'key': string }; query?: { 'key_encoding'?: "percent" | "base64url" } } & CallOptions): Promise<Uint8Array>;
+  /** Delete a key. */
+  deleteKey(request: { path: { 'topic': string; 'key': string }; query?: { 'key_encoding'?: "percent" | "base64url"; 'expected_key_end'?: number; 'timeout_ms'?: number }; headers?: { 'Idempotency-Key'?: string } } & CallOptions): Promise<types.ProduceResponse>;
+  /** Fetch a key's records. */
+  fetchKeyRecords(request: { path: { 'topic': string; 'key': string }; query?: { 'key_encoding'?: "percent" | "base64url"; 'offset'?: number; 'timestamp'?: number; 'tail'?: number; 'at'?: "earliest" | "latest"; 'cursor'?: string; 'offset_reset'?: string; 'max_records'?: number; 'max_bytes'?: number; 'max_wait_ms'?: number; 'encoding'?: "auto" | "json" | "text" | "base64" } } & CallOptions): Promise<types.KeyRecordsPage>;
   /** Fetch stored batches. */
   fetchBatches(request: { path: { 'topic': string; 'partition': number }; query?: { 'offset'?: number; 'timestamp'?: number; 'tail'?: number; 'at'?: "earliest" | "latest"; 'offset_reset'?: string; 'max_bytes'?: number; 'min_bytes'?: number; 'max_wait_ms'?: number; 'rack'?: string; 'isolation'?: "read_committed" | "read_uncommitted" } } & CallOptions): Promise<Uint8Array>;
   /** Produce stored batches. */
@@ -232,7 +240,7 @@ export interface Api {
   /** Trim a partition. */
   trimPartition(request: { path: { 'topic': string; 'partition': number }; body: types.TrimPartition | string } & CallOptions): Promise<types.PartitionTrimmed>;
   /** Produce the body as one record. */
-  produceRaw(request: { path: { 'topic': string }; query?: { 'partition'?: number; 'keep_headers'?: string; 'acks'?: "all" | "leader" | "none"; 'timeout_ms'?: number; 'expected_offset'?: number; 'delay_ms'?: number; 'deliver_at'?: number; 'ttl_ms'?: number; 'priority'?: number }; headers?: { 'Idempotency-Key'?: string; 'Record-Key'?: string; 'Record-Key-Base64'?: string; 'Record-Timestamp'?: number; 'Record-Partition'?: number }; body: Uint8Array | string } & CallOptions): Promise<types.ProduceResponse | undefined>;
+  produceRaw(request: { path: { 'topic': string }; query?: { 'partition'?: number; 'keep_headers'?: string; 'acks'?: "all" | "leader" | "none"; 'timeout_ms'?: number; 'expected_offset'?: number; 'expected_key_end'?: number; 'delay_ms'?: number; 'deliver_at'?: number; 'ttl_ms'?: number; 'priority'?: number }; headers?: { 'Idempotency-Key'?: string; 'Record-Key'?: string; 'Record-Key-Base64'?: string; 'Record-Timestamp'?: number; 'Record-Partition'?: number }; body: Uint8Array | string } & CallOptions): Promise<types.ProduceResponse | undefined>;
   /** Produce records. */
   produceRecords(request: { path: { 'topic': string }; query?: { 'acks'?: "all" | "leader" | "none"; 'timeout_ms'?: number }; headers?: { 'Idempotency-Key'?: string }; body: types.ProduceRequest | string } & CallOptions): Promise<types.ProduceResponse>;
   /** Produce a stream of records. */
@@ -370,6 +378,10 @@ export const OPERATIONS: Record<keyof Api, Operation> = {
   exportCsv: ["GET", "/v1/topics/{topic}/export.csv", "always", false],
   exportNdjson: ["GET", "/v1/topics/{topic}/export.ndjson", "always", false],
   getTopicHistory: ["GET", "/v1/topics/{topic}/history", "always", true],
+  listKeys: ["GET", "/v1/topics/{topic}/keys", "always", true],
+  fetchKeyValue: ["GET", "/v1/topics/{topic}/keys/{key}", "always", false],
+  deleteKey: ["DELETE", "/v1/topics/{topic}/keys/{key}", "key", true],
+  fetchKeyRecords: ["GET", "/v1/topics/{topic}/keys/{key}/records", "always", true],
   fetchBatches: ["GET", "/v1/topics/{topic}/partitions/{partition}/batches", "always", false],
   produceBatches: ["POST", "/v1/topics/{topic}/partitions/{partition}/batches", "key", true, "application/vnd.tidegate.batches"],
   getOffsets: ["GET", "/v1/topics/{topic}/partitions/{partition}/offsets", "always", true],

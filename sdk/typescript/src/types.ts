@@ -355,13 +355,23 @@ export type CreateReassignment = {
 
 /** A request for a ticket, which is a credential that can be put in the URL of a GET request to one path. */
 export type CreateTicket = {
-  /** The URL path for which the ticket is valid, as the node receives it and without a query string. */
+  /** The lifetime of a signed ticket in ms; by default 10 minutes. The ticket never outlives its credential. */
+  expires_in_ms?: number;
+  /**
+   * The URL path for which the ticket is valid, as the node receives it and without a query string. A signed
+   * ticket's path can have the query parameters `key` and `key_encoding`.
+   */
   path: string;
   /**
    * Whether the ticket can be used any number of times until the caller's credential expires. An `EventSource`
    * needs this to reconnect. The path must start with `/v1/topics/`, and the credential must have an expiry time.
    */
   reusable?: boolean;
+  /**
+   * Whether the ticket is signed instead of stored. It can then be used any number of times to read one key, at
+   * `…/keys/{key}`, `…/keys/{key}/records` or `…/stream?key=…`. The credential must be a token or an API key.
+   */
+  signed?: boolean;
 };
 
 /** A token or an API key to create. */
@@ -1077,6 +1087,54 @@ export type KafkaRestOffset = {
   partition: unknown;
 };
 
+/** A page of keys, ordered by their bytes. */
+export type KeyPage = {
+  /** The keys of this page. */
+  items: Array<KeySummary>;
+  /** The token for the next page. Absent on the last page. A page can be short or empty and still have a token. */
+  next_page_token?: string;
+};
+
+/** Records of one key, and the offset for the next request. */
+export type KeyRecordsPage = {
+  /** Whether the client has now read all readable records of the key. */
+  caught_up: boolean;
+  /** The partition's high watermark: records below it are acknowledged. */
+  high_watermark: number;
+  /**
+   * The offset after the key's last record, or 0 if the key has no record or was deleted. Once `caught_up` is true,
+   * send it as `expected_key_end` to write only if the key has not changed since.
+   */
+  key_end: number;
+  /**
+   * The last stable offset, as in `fetchRecords`. The key's records can be beyond it, because an open transaction
+   * blocks only its own keys.
+   */
+  last_stable_offset?: number;
+  /** The partition's earliest offset. */
+  log_start_offset: number;
+  /** The offset for the next request. */
+  next_offset: number;
+  /** The key's partition. */
+  partition: number;
+  /** Time to wait before the next request, in ms. It is 0 unless the node is stopping. */
+  poll_after_ms: number;
+  /** The key's records, ordered by offset. Empty if none arrived in time. */
+  records: Array<FetchedRecord>;
+};
+
+/** A key in a list. It has exactly one of `key` and `key_base64`. */
+export type KeySummary = {
+  /** The key, as text. */
+  key?: string;
+  /** The key, as base64, if it is not UTF-8. */
+  key_base64?: string;
+  /** The offset after the key's last record. */
+  key_end: number;
+  /** The key's partition. */
+  partition: number;
+};
+
 /** The last record that a stream wrote to a partition. */
 export type LastOffset = {
   /** The record's offset. Absent with `acks=none`. */
@@ -1552,6 +1610,8 @@ export type Problem = {
   error_code?: number;
   /** The validation errors in the request. */
   errors?: Array<ProblemItem>;
+  /** The `expected_key_end` of the request (`key-changed`). */
+  expected_key_end?: number;
   /** The `expected_offset` of the request (`offset-mismatch`). */
   expected_offset?: number;
   /** The expected producer sequence or, in a transaction, the expected step number (`sequence-gap`). */
@@ -1566,6 +1626,8 @@ export type Problem = {
   index?: number;
   /** The path of the request. */
   instance: string;
+  /** The offset after the key's last record, or 0 if the key has no record or was deleted (`key-changed`). */
+  key_end?: number;
   /** The last record that the request wrote to each partition before it failed. */
   last?: Array<LastOffset>;
   /** The end of the partition: records below it can be read (`offset-out-of-range`). */
@@ -1671,6 +1733,13 @@ export type ProduceRecord = {
   delay_ms?: number;
   /** An alternative to `delay_ms`: the earliest time at which queues deliver the record, in ms since 1970-01-01 UTC. */
   deliver_at?: number;
+  /**
+   * Makes the request conditional on the `key_end` of this record's key: the offset after the key's last record, or
+   * 0 if the key has no record or was deleted. If a key has another end before the request, nothing is written and
+   * the response is 409 `key-changed`. The topic needs `key.index`. A request can have at most 1,000 conditions.
+   * Outside a transaction, all its records must go to one partition. `produceStream` rejects this field.
+   */
+  expected_key_end?: number;
   /** The headers, in order. A name can occur more than once. */
   headers?: Array<RecordHeader>;
   /** The key, as text. If this field is absent, the record has no key. An empty string is a valid key. */
@@ -2543,6 +2612,8 @@ export type ScopeDetail = {
   filter?: string;
   /** The consumer groups that the token may access; by default none. */
   groups?: Array<PatternDetail>;
+  /** The only record keys that the token may read and write; by default all. */
+  keys?: Array<PatternDetail>;
   /** The topics that the token may access; by default none. */
   topics?: Array<PatternDetail>;
   /** The transactional ids that the token may use; by default none. */
@@ -2788,6 +2859,11 @@ export type TokenScope = {
   filter?: string;
   /** The consumer groups that the token may access; by default none. */
   groups?: Array<NameOrPrefix>;
+  /**
+   * The only record keys that the token may read and write; by default all. The token is then refused wherever a
+   * request names no key, and it needs the action `delete` to write a tombstone.
+   */
+  keys?: Array<NameOrPrefix>;
   /** The topics that the token may access; by default none. */
   topics?: Array<NameOrPrefix>;
   /** The transactional ids that the token may use; by default none. */
