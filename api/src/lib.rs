@@ -50,6 +50,7 @@ pub mod peer;
 mod produce;
 mod proxies;
 pub mod push;
+mod query;
 pub mod records;
 pub mod request;
 pub mod response;

@@ -13,7 +13,7 @@ use tidegate_types::ErrorCode;
 use super::credential::{HttpCredential, user_and_password};
 use super::signed_target::signed_target;
 use crate::error::ApiError;
-use crate::request::query_value;
+use crate::query;
 use crate::state::ApiState;
 
 /// Verifies a credential. Returns a `Gateway`, the handle for all node operations, with the caller's permissions.
@@ -55,7 +55,7 @@ pub(crate) async fn redeem(state: &ApiState, client: &Client, ticket: &str, uri:
         node.verify_signed_ticket(&signed, &target).await?
     } else {
         // A stored ticket is bound only to its path, and this parameter changes which key a path names.
-        let names_same_key = matches!(query_value(uri.query().unwrap_or_default(), "key_encoding"), Ok(None));
+        let names_same_key = matches!(query::value(uri.query().unwrap_or_default(), "key_encoding"), Ok(None));
         let secret = TokenSecret::parse(ticket).filter(|_| names_same_key).ok_or(CredentialFault::Invalid)?;
         node.redeem_ticket(&secret, uri.path()).await?
     };

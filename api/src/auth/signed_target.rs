@@ -1,14 +1,14 @@
 //! Defines which requests a signed ticket can authenticate, and which parts of the URL its signature covers.
 
-use crate::request::query_value;
+use crate::query;
 
 /// Returns the text that a signed ticket's signature covers: the path, and the query parameters that select the key.
 /// The holder may choose all other parameters, such as the start position. Returns `None` unless the URL reads exactly
 /// one key.
 pub fn signed_target(path: &str, query: &str) -> Option<String> {
-    let key = query_value(query, "key").ok()?;
+    let key = query::value(query, "key").ok()?;
     // This parameter changes which key the same path names.
-    let key_encoding = query_value(query, "key_encoding").ok()?;
+    let key_encoding = query::value(query, "key_encoding").ok()?;
     let segments: Vec<&str> = path.strip_prefix("/v1/topics/")?.split('/').collect();
     let reads_one_key = match segments.as_slice() {
         [_, "keys", name] | [_, "keys", name, "records"] => !name.is_empty(),

@@ -58,13 +58,7 @@ impl From<tidegate_cluster::Error> for ApiError {
             Error::ReassignmentNotFound | Error::ReassignmentInProgress(_) | Error::PartitionsAdded => problem,
             Error::Quorum(_) | Error::TooManyPartitions { .. } | Error::Cursor(_) => problem,
             Error::Transaction(error) => transaction_extras(problem, error),
-            Error::Key(KeyError::NoIndex | KeyError::Building) => problem,
-            Error::Key(KeyError::Misplaced { partition, offset }) => {
-                problem.with("partition", partition.get()).with("offset", offset.get())
-            }
-            Error::Key(KeyError::Changed { index, expected, key_end }) => {
-                problem.with("index", index).with("expected_key_end", expected.get()).with("key_end", key_end.get())
-            }
+            Error::Key(error) => key_extras(problem, error),
             Error::Commit(error) => commit_extras(problem, &error),
             Error::Member(error) => member_extras(problem, &error),
             Error::IdempotencyKeyReused | Error::UnknownProducerId(_) | Error::NotWritten => problem,
@@ -134,6 +128,18 @@ fn transaction_extras(problem: ApiError, error: TransactionError) -> ApiError {
         | TransactionError::OldConnection
         | TransactionError::Committed
         | TransactionError::Conflict => problem,
+    }
+}
+
+fn key_extras(problem: ApiError, error: KeyError) -> ApiError {
+    match error {
+        KeyError::NoIndex | KeyError::Building => problem,
+        KeyError::Misplaced { partition, offset } => {
+            problem.with("partition", partition.get()).with("offset", offset.get())
+        }
+        KeyError::Changed { index, expected, key_end } => {
+            problem.with("index", index).with("expected_key_end", expected.get()).with("key_end", key_end.get())
+        }
     }
 }
 

@@ -95,6 +95,12 @@ struct PendingProgress {
     timer: Pin<Box<Sleep>>,
 }
 
+impl PendingProgress {
+    fn new(part: usize, reported_at: Instant) -> Self {
+        Self { part, timer: Box::pin(sleep_until((reported_at + PROGRESS_INTERVAL).into())) }
+    }
+}
+
 /// The result of reading a partition's log in the background for a subscription.
 enum Loaded {
     Chunk(Arc<Chunk>),
@@ -203,9 +209,8 @@ impl Reader {
                 continue;
             }
             let readable = part.source.log.readable()?;
-            if chunk.is_none() && part.skip_other_keys() && self.unreported.is_none() {
-                let timer = Box::pin(sleep_until((self.reported_at + PROGRESS_INTERVAL).into()));
-                self.unreported = Some(PendingProgress { part: index, timer });
+            if chunk.is_none() && part.skip_other_keys() {
+                self.unreported.get_or_insert_with(|| PendingProgress::new(index, self.reported_at));
             }
             let has_values = self.snapshot.as_ref().is_none_or(|snapshot| snapshot.has_values(part.next));
             // A reader without credit gets one gap when it continues, not one for each deletion.
@@ -440,9 +445,8 @@ impl Reader {
         }
         self.end_turn(last_stable);
         if cost.records == 0 && (self.tally.scanned == 0 || self.reported_at.elapsed() < PROGRESS_INTERVAL) {
-            if self.tally.scanned > 0 && self.unreported.is_none() {
-                let timer = Box::pin(sleep_until((self.reported_at + PROGRESS_INTERVAL).into()));
-                self.unreported = Some(PendingProgress { part: index, timer });
+            if self.tally.scanned > 0 {
+                self.unreported.get_or_insert_with(|| PendingProgress::new(index, self.reported_at));
             }
             return None;
         }

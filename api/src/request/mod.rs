@@ -15,7 +15,6 @@ mod lines;
 mod negotiation;
 pub mod paging;
 mod path;
-mod query;
 mod strict;
 mod text_start;
 mod upload;
@@ -35,7 +34,8 @@ pub use path::{
     GroupMemberPath, GroupPath, JobPath, NodePath, PartitionPath, ProducerPath, QueuePath, ReassignmentPath,
     RecordPath, TokenPath, TopicPath, TransactionPath, UserPath, is_producer_name, partition_of,
 };
-pub use query::{NoParameters, Query, require_range};
-pub(crate) use query::{parse as parse_query, value as query_value};
 pub use text_start::{JsonStart, is_utf16, without_bom};
 pub use upload::BodyMemory;
+
+pub(crate) use crate::query::parse as parse_query;
+pub use crate::query::{NoParameters, Query, require_range};

@@ -1,7 +1,7 @@
 //! Pagination of list responses with `limit` and `page_token`.
 
-use super::query::require_range;
 use crate::error::ApiError;
+use crate::query::require_range;
 
 /// Validates `limit`, and returns the page size.
 pub fn read_limit(limit: Option<u32>) -> Result<usize, ApiError> {

@@ -180,7 +180,8 @@ mod tests {
             let mut next = Offset::ZERO;
             let mut sent = Vec::new();
             while next < offset(log.len()) {
-                let mut index = StateIndex::new(next, size_of::<StateIndex>() + keys_max * ENTRY_BYTES, &memory).unwrap();
+                let bytes_max = size_of::<StateIndex>() + keys_max * ENTRY_BYTES;
+                let mut index = StateIndex::new(next, bytes_max, &memory).unwrap();
                 index.extend(batch.clone().into(), offset(log.len())).unwrap();
                 prop_assert!(index.len() <= keys_max);
                 let latest = index.offsets(next, next > Offset::ZERO, &memory).unwrap();

@@ -101,6 +101,16 @@ impl Tables {
     }
 }
 
+/// A log's key index, if it is open. Dropping this closes the index, so that it writes no more files.
+#[derive(Debug, Default)]
+pub(crate) struct OpenKeyIndex(pub(crate) Option<Arc<KeyIndex>>);
+
+impl Drop for OpenKeyIndex {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|index| index.close());
+    }
+}
+
 /// The key index of one log. [`PartitionLog::open_key_index`](crate::PartitionLog::open_key_index) opens it. Any number
 /// of threads can query it.
 #[derive(Debug)]

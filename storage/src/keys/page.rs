@@ -3,8 +3,8 @@
 //! ```text
 //! page    = item … │ u16 position of each item │ u16 number of items │ u32 CRC-32C
 //! item    = varint length │ key │ varint first entry │ payload
-//! payload = in a leaf:          the key's further entries, each as a varint difference from the one before
-//!           in an inner page:   varint position │ varint length of the child │ the child's Bloom filter, if it is a leaf
+//! payload = in a leaf:         the key's further entries, each as a varint difference from the one before
+//!           in an inner page:  varint position │ varint length of the child │ the Bloom filter of a leaf child
 //! ```
 //!
 //! An inner page's item repeats the key and the first entry of its child's first item.

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use super::page::Page;
 use crate::io::File;
 
-/// An index below this fraction of the limit may always grow, so that a few partitions whose memtables cannot be flushed
-/// do not stop the indexes of all others.
+/// An index below this fraction of the limit may always grow, so that a few partitions whose memtables cannot be
+/// flushed do not stop the indexes of all others.
 const SMALL_PART: usize = 2_048;
 
 /// The limits, caches and counters that all key indexes of a node share.
@@ -53,8 +53,8 @@ impl KeyIndexResources {
         self.memtable_bytes.load(Ordering::Relaxed) + self.pages.lock().weight
     }
 
-    /// Whether an index's `own` memtables have reached `own_eighths` of the limit, or those of all indexes together have
-    /// reached `all_eighths`.
+    /// Whether an index's `own` memtables have reached `own_eighths` of the limit, or those of all indexes together
+    /// have reached `all_eighths`.
     fn has_reached(&self, own: usize, own_eighths: usize, all_eighths: usize) -> bool {
         let eighth = self.memtables_max / 8;
         own >= own_eighths * eighth || self.memtable_bytes.load(Ordering::Relaxed) >= all_eighths * eighth

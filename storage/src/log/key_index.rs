@@ -6,17 +6,7 @@ use tidegate_types::Offset;
 
 use super::PartitionLog;
 use crate::Error;
-use crate::keys::{KeyIndex, KeyIndexConfig, KeyIndexResources, remove_runs};
-
-/// A log's key index, if it is open. Dropping this closes the index, so that it writes no more files.
-#[derive(Debug, Default)]
-pub(super) struct OpenKeyIndex(pub(super) Option<Arc<KeyIndex>>);
-
-impl Drop for OpenKeyIndex {
-    fn drop(&mut self) {
-        self.0.iter().for_each(|index| index.close());
-    }
-}
+use crate::keys::{KeyIndex, KeyIndexConfig, KeyIndexResources, OpenKeyIndex, remove_runs};
 
 impl PartitionLog {
     pub fn key_index(&self) -> Option<&Arc<KeyIndex>> {

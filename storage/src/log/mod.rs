@@ -14,13 +14,13 @@ use std::sync::Arc;
 use tidegate_types::{LeaderEpoch, Moment, Offset, SequencedBatch};
 
 use self::ends::LogEnds;
-use self::key_index::OpenKeyIndex;
 use self::truncate_files::Truncation;
 use crate::Error;
 use crate::error::is_full;
 use crate::files::checkpoint::LogCheckpoints;
 use crate::files::leader_epochs::LeaderEpochs;
 use crate::journal::LogKey;
+use crate::keys::OpenKeyIndex;
 use crate::producer_state::ProducerState;
 use crate::reader::LogReader;
 use crate::segment::arrivals::LogClock;

@@ -324,12 +324,22 @@ impl Leader {
             origin,
             key_window_ms: self.key_window_ms(&append),
         };
+        self.acknowledge_duplicate(append.reply, receipt, write, context.is_writable);
+    }
+
+    fn acknowledge_duplicate(
+        &mut self,
+        reply: AppendReply,
+        receipt: AppendReceipt,
+        write: &mut WriteBatch,
+        is_writable: bool,
+    ) {
         let is_unsafe = receipt.last_offset >= self.high_watermark.get() && receipt.last_offset < write.start();
-        if !context.is_writable && is_unsafe {
+        if !is_writable && is_unsafe {
             // The original records will never be synced, whatever `acks` the retry asks for.
-            return append.reply.send(Err(Error::WriteOutcomeUnknown));
+            return reply.send(Err(Error::WriteOutcomeUnknown));
         }
-        self.acknowledge(append.reply, receipt, write);
+        self.acknowledge(reply, receipt, write);
     }
 
     /// Why a request that is not in this log must be retried later, if there is a reason.

@@ -104,7 +104,11 @@ async fn read_log(ledger: &Ledger, partitions: u32) -> BTreeMap<Key, u64> {
     for key in ledger.all_keys() {
         let records: Vec<Record> = log.iter().filter(|it| it.key.as_deref() == Some(key.as_bytes())).cloned().collect();
         live.extend(records.last().filter(|last| last.value.is_some()).map(|last| (key.clone(), last.offset + 1)));
-        ledger.note_read(&key, Read { offsets: 0..u64::MAX, records, end: None, is_by_key: false });
+
+        // The read must have every record that is written by now. More may be written afterwards.
+        let last_written = ledger.of(&key).entries.keys().next_back().copied();
+        let end = last_written.max(records.last().map(|last| last.offset)).map_or(0, |last| last + 1);
+        ledger.note_read(&key, Read { offsets: 0..end, records, end: None, is_by_key: false });
     }
     live
 }
