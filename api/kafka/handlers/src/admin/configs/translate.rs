@@ -12,7 +12,8 @@ const VALUE_BYTES_MAX: usize = 256;
 
 /// Whether this topic config exists in Tidegate but not in Kafka.
 pub(super) fn is_unknown_to_kafka(name: &str) -> bool {
-    matches!(name, "durability" | "queue.hold.ms" | "value.encoding") || name.starts_with("idempotency.")
+    matches!(name, "durability" | "key.idle.ms" | "key.index" | "queue.hold.ms" | "value.encoding")
+        || name.starts_with("idempotency.")
 }
 
 /// Returns the value to store for a topic config from a Kafka client.
