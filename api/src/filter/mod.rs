@@ -190,6 +190,18 @@ impl Filter {
         self.key.as_deref()
     }
 
+    /// Whether the filter accepts every record of its key.
+    pub(crate) fn is_only_key(&self) -> bool {
+        let Self { of_token, key, key_prefix, text, headers, expression, clock, permit: _ } = self;
+        let has_expression = of_token.is_some() || expression.is_some();
+        key.is_some()
+            && key_prefix.is_none()
+            && text.is_none()
+            && headers.is_empty()
+            && !has_expression
+            && clock.is_none()
+    }
+
     /// Whether the filter includes a CEL expression or a text search. Either can be slow even on a small input, so the
     /// filter must not run on an async runtime thread.
     pub(crate) fn is_expensive(&self) -> bool {

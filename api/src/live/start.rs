@@ -178,7 +178,9 @@ impl TopicStart {
         filter: Option<&Arc<Filter>>,
     ) -> Result<Self, ApiError> {
         let is_indexed = self.logs.iter().all(|start| start.log.key().is_some());
-        let Some((filter, count)) = filter.zip(self.tail).filter(|_| !is_indexed) else { return Ok(self) };
+        let filter = filter.filter(|filter| !(is_indexed && filter.is_only_key()));
+        let Some((filter, count)) = filter.zip(self.tail) else { return Ok(self) };
+
         let mut scan = TailScan::new(gateway, filter, count, self.logs.len());
         for start in &mut self.logs {
             let next = Box::pin(scan.start_of(&start.log)).await?;
