@@ -20,7 +20,7 @@ use super::changes::PartitionChanges;
 use super::context::FetchContext;
 use super::fetched::ReadBound;
 use super::key_watch::KeyWatch;
-use super::position::{OffsetReset, StartPosition, resolve};
+use super::position::{OffsetReset, StartPosition, for_key, resolve};
 use crate::forward::Log;
 use crate::limits::Limit;
 use crate::partition::Found;
@@ -268,12 +268,11 @@ impl LogHandle {
     /// depends on a high watermark that the leader has not established yet; or a disk error.
     pub async fn resolve(&self, position: StartPosition) -> Result<Offset, Error> {
         self.readable()?;
+        let (position, bound) = if self.key.is_some() { for_key(position) } else { (position, self.version.bound) };
         if let (Some(_), StartPosition::Tail(count)) = (&self.key, position) {
             return Ok(self.key_tail(count).await?.offsets.start);
         }
-        match resolve(&self.partition, position, OffsetReset::Error, self.version.bound, self.context.clock.wall())
-            .await
-        {
+        match resolve(&self.partition, position, OffsetReset::Error, bound, self.context.clock.wall()).await {
             Err(Error::OffsetOutOfRange { requested, earliest, .. }) if requested < earliest.get() => {
                 Ok(Offset::new(requested).unwrap_or(earliest))
             }

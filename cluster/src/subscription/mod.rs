@@ -38,7 +38,7 @@ pub use self::latest::LatestOffsets;
 pub(crate) use self::latest::StateIndexes;
 pub use self::log_handle::{LogChanges, LogHandle, LogVersion};
 pub use self::position::{OffsetLookup, OffsetQuery, OffsetReset, StartPosition};
-pub(crate) use self::position::{answer, resolve};
+pub(crate) use self::position::{answer, for_key, resolve};
 use crate::forward::Log;
 use crate::limits::Limit;
 use crate::stored::{Batches, FileRanges};

@@ -162,6 +162,16 @@ pub(crate) async fn resolve(
     }
 }
 
+/// Returns the position and the bound with which a read by key resolves `position`. The last stable offset would be
+/// too early as a start, because such a read passes the open transactions of other keys.
+pub(crate) fn for_key(position: StartPosition) -> (StartPosition, ReadBound) {
+    match position {
+        StartPosition::Latest => (StartPosition::Tail(0), ReadBound::LastStable),
+        StartPosition::Timestamp(_) => (position, ReadBound::HighWatermark),
+        _ => (position, ReadBound::LastStable),
+    }
+}
+
 async fn first_since(partition: &Log, millis: i64, end: Offset, known_end: Option<Offset>) -> Result<Offset, Error> {
     let found = partition.search(Search::Timestamp(millis), end).await?;
     found.map(|(offset, _)| offset).or(known_end).ok_or(Error::LeaderUnavailable)

@@ -176,6 +176,12 @@ fn an_open_transaction_blocks_only_its_own_keys() {
     end_of(&produce(caller, &json!([expecting("free", 0, 1)])));
     assert_eq!((get(caller, "/keys/free").text().as_str(), values(caller, "free")), ("1", json!([1])));
 
+    for start in ["at=latest", "timestamp=9999999999999"] {
+        assert_eq!(values_of(&get(caller, &format!("/keys/free/records?{start}"))), json!([]), "{start}");
+        let frames = get(caller, &format!("/stream?key=free&format=ndjson&follow=false&{start}")).text();
+        assert!(frames.contains("cursor") && !frames.contains("free"), "{start}: {frames}");
+    }
+
     let page = get(caller, "/keys/blocked/records");
     assert_eq!((get(caller, "/keys/blocked").text().as_str(), values_of(&page)), ("1", json!([1])));
     assert_problem(&produce(caller, &json!([expecting("blocked", end, 0)])), 409, "transaction-conflict");

@@ -85,6 +85,7 @@ fn configs_that_would_lose_records_are_refused() {
     refuse("PUT", "/v1/topics/new", json!({"config": {"key.index": "lookup", "key.idle.ms": "1000"}}));
     refuse("PATCH", TOPIC, json!({"config": {"key.index": "lookup", "key.idle.ms": null}}));
     refuse("PATCH", TOPIC, json!({"config": {"key.index": null, "key.idle.ms": null}}));
+    assert_eq!(get(caller, "").json()["config"]["retention.ms"]["value"], "-1");
 
     caller.must("PUT", "/v1/topics/plain", &json!({"partitions": 1})).unwrap();
     refuse("PATCH", "/v1/topics/plain", json!({"config": history(&json!({}))}));

@@ -16,6 +16,8 @@ const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPACTION_LAG: &str = "max.compaction.lag.ms";
 /// The default `max.compaction.lag.ms` of a history, which bounds how long a deleted key's records stay on disk.
 const HISTORY_LAG_MS: &str = "86400000";
+/// A history gets these configs, because it would otherwise show defaults that do not apply to it.
+const KEEP_ALL: [(&str, &str); 3] = [(CLEANUP_POLICY, ""), ("retention.bytes", "-1"), ("retention.ms", "-1")];
 const IDLE_MS_MIN: i64 = 1_000;
 
 /// Which partitions keep a topic's key index from being used.
@@ -87,7 +89,7 @@ pub fn settle_configs(
         return conflict(KEY_IDLE, detail);
     }
     let limits = |name: &&str| overrides.get(*name).is_some_and(|value| !value.is_empty() && !value.starts_with('-'));
-    if let Some(name) = [CLEANUP_POLICY, "retention.bytes", "retention.ms"].into_iter().find(limits) {
+    if let Some(name) = KEEP_ALL.map(|(name, _)| name).into_iter().find(limits) {
         let detail = format!(
             "{name} cannot be set with key.index=history, which removes records only when their key is deleted or \
              expires; use key.idle.ms"
@@ -95,8 +97,9 @@ pub fn settle_configs(
         return conflict(name, &detail);
     }
 
-    overrides.entry(CLEANUP_POLICY.to_owned()).or_default();
-    overrides.entry(COMPACTION_LAG.to_owned()).or_insert_with(|| HISTORY_LAG_MS.to_owned());
+    for (name, value) in KEEP_ALL.into_iter().chain([(COMPACTION_LAG, HISTORY_LAG_MS)]) {
+        overrides.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+    }
     Ok(())
 }
 

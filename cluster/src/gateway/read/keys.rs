@@ -18,7 +18,7 @@ use crate::gateway::topics::restore::check_restored;
 use crate::limits::LimitKind;
 use crate::stored::keys::{KEY_RECORDS_MAX, KeyBatches, KeySelection};
 use crate::subscription::fetch_wait::FetchWait;
-use crate::subscription::{Fetched, KeyWatch, LogHandle, ReadBound, StartPosition, resolve};
+use crate::subscription::{Fetched, KeyWatch, LogHandle, ReadBound, StartPosition, for_key, resolve};
 
 /// The number of partitions that one listing asks at a time.
 const LISTED_PARTITIONS_MAX: usize = 8;
@@ -95,15 +95,16 @@ impl Gateway {
         let max_records = request.limits.max_offsets.unwrap_or(u64::MAX);
         let max_bytes = request.limits.max_bytes;
         let read = |selection| log.read_key(key, selection, self.broker.leaders(), self.response_memory());
+        let (position, bound) = for_key(request.position);
         loop {
             let from = |from| KeySelection::new(KeyWindow::From(from), max_records, max_bytes);
-            let selection = match request.position {
+            let selection = match position {
                 StartPosition::Tail(last) if last <= max_records => KeySelection::new(KeyWindow::Last, last, max_bytes),
                 StartPosition::Tail(last) => {
                     let found = Box::pin(read(KeySelection::new(KeyWindow::Last, last, 0))).await?;
                     from(found.map_or(Offset::ZERO, |(found, _)| found.position.offsets.start))
                 }
-                position => from(resolve(log, position, request.reset, ReadBound::LastStable, self.now()).await?),
+                position => from(resolve(log, position, request.reset, bound, self.now()).await?),
             };
             // If a trim has overtaken the read, the position is resolved again.
             let Some((KeyBatches { batches, position }, offsets)) = read(selection).await? else { continue };
