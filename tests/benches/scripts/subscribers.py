@@ -27,7 +27,7 @@ def subscribe(stack, port, path, token):
 
 
 def publish(port, streams, requests, value_bytes, rate, count):
-    """Sends `count` requests, of which `requests[n]` has a record for `streams[n]`.
+    """Sends `count` requests, of which `requests[n]` has a record for `streams[n]`, if there are any streams.
 
     Returns the seconds until each subscriber has received its records. Exits if one receives a different number.
     """
@@ -39,13 +39,13 @@ def publish(port, streams, requests, value_bytes, rate, count):
         for descriptor in [*publishers, *numbers]:
             poller.register(descriptor, select.EPOLLIN)
 
-        missing = [0] * len(streams)
+        missing = [0] * len(requests)
         sent = received = 0
         begun = time.perf_counter()
-        while received < count * value_bytes or len(idle) < PUBLISHERS:
+        while sent < count or (streams and received < count * value_bytes) or len(idle) < PUBLISHERS:
             while idle and sent < min(count, (time.perf_counter() - begun) * rate):
-                idle.pop().socket.sendall(requests[sent % len(streams)])
-                missing[sent % len(streams)] += value_bytes
+                idle.pop().socket.sendall(requests[sent % len(requests)])
+                missing[sent % len(requests)] += value_bytes
                 sent += 1
             for descriptor, _ in poller.poll(1 / rate if idle and sent < count else 1):
                 if descriptor in publishers:

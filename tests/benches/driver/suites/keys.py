@@ -30,6 +30,8 @@ CONNECTIONS = 64
 BATCH_RECORDS = 100
 ROUND_SECONDS = 2
 INDEXED = {"key.index": "history", "key.idle.ms": "-1"}
+# Unlike a history, this topic has no deadline for erasing records, so it uses the journal as a plain topic does.
+LOOKUP = {"key.index": "lookup"}
 UNLIMITED = 1 << 60
 WAIT_SECONDS = 120
 
@@ -173,19 +175,13 @@ def read(run):
     return run.alternate({one.side.name: reader(run, one) for one in backends(run)}, warm_up_seconds=0)
 
 
-def audience(run, backend, tokens, names_partition):
-    """Subscribes to each key of a new topic. Each round then writes to the keys in turn."""
-    side = backend.side
-    path = f"/v1/topics/{create(run, side, backend.config)}"
-    results = call(side, "POST", f"{path}/records", {"records": [{"key": key, "text": "x"} for key in tokens]})
-    streams = []
-    for (key, token), result in zip(tokens.items(), results["results"]):
-        query = f"key={key}" + (f"&partitions={result['partition']}" if names_partition else "")
-        streams.append(subscribers.subscribe(run.stack, side.port, f"{path}/stream?{query}", token))
-
+def live_requests(side, path, keys):
     value = subscribers.MARK.decode() * VALUE_BYTES
     header = f"Authorization: Bearer {side.token}\r\n"
-    requests = [request("POST", f"{path}/records", {"records": [{"key": k, "text": value}]}, header) for k in tokens]
+    return [request("POST", f"{path}/records", {"records": [{"key": key, "text": value}]}, header) for key in keys]
+
+
+def live_contender(run, side, streams, requests):
     count = run.scaled(LIVE_RATE * ROUND_SECONDS)
 
     def step():
@@ -195,11 +191,31 @@ def audience(run, backend, tokens, names_partition):
     return Contender(side.pids, step)
 
 
+def audience(run, backend, tokens, names_partition):
+    """Subscribes to each key of a new topic. Each round then writes to the keys in turn."""
+    side = backend.side
+    path = f"/v1/topics/{create(run, side, backend.config)}"
+    results = call(side, "POST", f"{path}/records", {"records": [{"key": key, "text": "x"} for key in tokens]})
+    streams = []
+    for (key, token), result in zip(tokens.items(), results["results"]):
+        query = f"key={key}" + (f"&partitions={result['partition']}" if names_partition else "")
+        streams.append(subscribers.subscribe(run.stack, side.port, f"{path}/stream?{query}", token))
+    return live_contender(run, side, streams, live_requests(side, path, tokens))
+
+
+def writes_only(run, backend, keys):
+    """The writes of `audience` without its subscribers."""
+    side = backend.side
+    requests = live_requests(side, f"/v1/topics/{create(run, side, backend.config)}", keys)
+    return live_contender(run, side, [], requests)
+
+
 def live(run):
     contenders = {}
     for backend in backends(run):
         tokens = {key: backend.token(key) for key in map(key_name, range(run.scaled(SUBSCRIBERS)))}
         contenders[backend.side.name] = audience(run, backend, tokens, names_partition=False)
+        contenders[f"{backend.side.name}, without subscribers"] = writes_only(run, backend, tokens)
         if backend.is_earlier:
             contenders[ONE_PARTITION] = audience(run, backend, tokens, names_partition=True)
     return run.alternate(contenders, warm_up_seconds=0)
@@ -207,7 +223,8 @@ def live(run):
 
 def appends(form, keys, run):
     side = Tidegate(run.stack, run.program, settings={})
-    topics = {"Tidegate": create(run, side, INDEXED), "Tidegate without an index": create(run, side, {})}
+    configs = {"Tidegate": INDEXED, "Tidegate with `key.index=lookup`": LOOKUP, "Tidegate without an index": {}}
+    topics = {name: create(run, side, config) for name, config in configs.items()}
     contenders = {name: Writer(run, side, topic, form, keys).contender() for name, topic in topics.items()}
     return run.alternate(contenders, warm_up_seconds=0)
 
