@@ -78,6 +78,8 @@ fn run(script: &str, conditions: &Conditions) -> (Option<ErrorCode>, usize) {
         now: Timestamp::from_millis(1),
         instant: Instant::now(),
     };
+    let mut last = results.pop().unwrap();
+    let mut before_sync = None;
     let mut writes = 0;
     while leader.can_decide() && writes < 9 {
         writes += 1;
@@ -86,12 +88,17 @@ fn run(script: &str, conditions: &Conditions) -> (Option<ErrorCode>, usize) {
         let mut write = leader.next_write(&log, context);
         if !write.is_empty() {
             write.run(&mut log, &Counts::new()).unwrap();
+            before_sync = before_sync.or(last.try_recv().ok());
         }
         log.sync().unwrap();
         leader.advance(&log);
         leader.release();
     }
-    (results.pop().unwrap().try_recv().unwrap().err().map(|error| error.code()), writes)
+
+    let is_early = matches!(before_sync, Some(Err(Error::Key(KeyError::Changed { .. }))));
+    assert!(!is_early, "{script}: the key end was reported while a failover could still remove its record");
+    let result = before_sync.unwrap_or_else(|| last.try_recv().unwrap());
+    (result.err().map(|error| error.code()), writes)
 }
 
 /// A condition sees the earlier appends of its own write. After a marker or a compressed batch, whose keys the leader
