@@ -27,7 +27,7 @@ fn operations() -> Vec<(String, String)> {
     let mut all = Vec::new();
     for (path, item) in document["paths"].as_object().unwrap() {
         let values = "topic t,partition 0,offset 17,node_id 1,name p,group g,member m,queue q,receipt r,ack_type ack,\
-            reassignment_id 7,user u,job t-0@17,\
+            reassignment_id 7,user u,job t-0@17,key k,\
             token_id 0000000000000007,transactional_id n,step 0,transaction_id 10c7f3a95e21b04d0007019aa4f05c3a";
         let filled = values
             .split(',')
