@@ -60,7 +60,7 @@ pub(super) fn check_subscriptions(caller: &Caller, key: &str, other: &str) {
     assert_eq!(receive(2, || events.frame()).0, json!([1, 2]));
     assert_eq!(receive(2, || socket.frame()).0, json!([1, 2]));
     assert_eq!(receive(1, || last.frame()).0, json!([2]));
-    let mut last_match = stream("tail=1&contains=1");
+    let mut last_match = stream("tail=1&filter=value%3D%3D1");
     assert_eq!(receive(1, || last_match.frame()).0, json!([1]));
 
     write(3);
