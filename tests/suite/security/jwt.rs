@@ -210,7 +210,7 @@ fn the_configuration_is_shown() {
     let (code, out, _) =
         process::run(&["config", "show", "--set=auth.jwt.a.issuer=https://example.org", "--set=auth.jwt.a.audience=b"])
             .unwrap();
-    assert_eq!((code, out.lines().filter(|line| line.starts_with("auth.jwt.a.")).count()), (Some(0), 15), "{out}");
+    assert_eq!((code, out.lines().filter(|line| line.starts_with("auth.jwt.a.")).count()), (Some(0), 17), "{out}");
 }
 
 /// A token is refused if it says that the configured claim for groups is elsewhere. Other claims may be.
