@@ -201,7 +201,7 @@ outside/kubernetes: node ## Run the Kubernetes guide on a real control plane, an
 	@.ci/setup kubernetes
 	tests/outside/kubernetes.py $(BIN)/tidegate
 
-outside/flights: node ## Check each aircraft's history after kills, a failover, a rebuild and a restore (FLIGHTS=path/to/flights.csv.zip)
+outside/flights: node ## Check each aircraft's history after faults and a restore (FLIGHTS=path/to/flights.csv.zip)
 	TIDEGATE=$(BIN)/tidegate tests/outside/flights.py $(FLIGHTS)
 
 outside/site: site

@@ -7,6 +7,7 @@ import schemathesis
 from schemathesis.openapi.checks import UseAfterFree
 
 BATCHES = "application/vnd.tidegate.batches"
+VALUE_PATHS = ("/records/{offset}", "/keys/{key}")
 # Creating thousands of partitions takes seconds and tests no more than a few.
 PARTITIONS_MAX = 8
 
@@ -46,7 +47,7 @@ def before_call(context, case, kwargs):
 @schemathesis.hook
 def after_call(context, case, response):
     # A record's value has its own content type, but the contract describes it as bytes. So JSON values must not be parsed.
-    if response.status_code == 200 and case.path.endswith("/records/{offset}"):
+    if response.status_code == 200 and case.method == "GET" and case.path.endswith(VALUE_PATHS):
         response.headers["content-type"] = ["application/octet-stream"]
     # A topic correctly answers 503 until its restore is finished.
     if response.status_code == 204 and case.path.endswith("/restore") and response.request.method == "PUT":

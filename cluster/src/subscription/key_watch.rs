@@ -31,9 +31,12 @@ const LAG_BYTES_MAX: u64 = 64 << 20;
 /// clients get a recent cursor, which retention will not soon overtake.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The tasks of this node that watch logs for keys, each identified by its log's address and generation.
+/// A log's address and generation.
+type LogId = (usize, Option<Generation>);
+
+/// The tasks of this node that watch logs for keys.
 #[derive(Debug, Default)]
-pub(crate) struct KeyWatches(Arc<Mutex<HashMap<(usize, Option<Generation>), Arc<Mutex<Watched>>>>>);
+pub(crate) struct KeyWatches(Arc<Mutex<HashMap<LogId, Arc<Mutex<Watched>>>>>);
 
 /// The readers of one log.
 #[derive(Debug, Default)]
@@ -157,7 +160,7 @@ impl KeyWatches {
 
 struct Task {
     all: KeyWatches,
-    id: (usize, Option<Generation>),
+    id: LogId,
     watched: Arc<Mutex<Watched>>,
     log: Log,
     context: Arc<FetchContext>,

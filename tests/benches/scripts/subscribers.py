@@ -57,7 +57,7 @@ def publish(port, streams, requests, value_bytes, rate, count):
                 received += marks
                 missing[number] -= marks
                 if missing[number] < 0:
-                    sys.exit("a subscriber has received a record twice, or that of another key")
+                    sys.exit("a subscriber has received a record twice, or another key's record")
             if time.perf_counter() - begun > count / rate + SILENCE_SECONDS:
                 sys.exit(f"only {received // value_bytes:,} of {count:,} records were delivered")
         return time.perf_counter() - begun

@@ -118,9 +118,10 @@ impl Gateway {
     ) -> Result<PendingProduce, ProduceError> {
         self.authorize_key(Operation::Delete, topic.name.as_str(), key.as_bytes())?;
         let mut produce = self.produce(topic, options)?;
-        let key = Some(key.as_bytes());
         produce.add_content(b"delete");
-        produce.add_content(key.unwrap_or_default());
+        produce.add_content(key.as_bytes());
+
+        let key = Some(key.as_bytes());
         match expected {
             Some(expected) => produce.expect_key_end(key, expected)?,
             None => produce.add_condition(key, None)?,
