@@ -2,12 +2,13 @@
 //! block.
 
 use std::path::Path;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tidegate_model::metadata::image::VersionedImage;
 use tidegate_storage::io::{Failure, FaultPlan, Faulty, Operation};
+use tidegate_storage::keys::{KeyIndexConfig, KeyIndexResources};
 use tidegate_storage::{DiskPool, Store};
 use tidegate_types::producer_id::IDEMPOTENCY_KEY_IDS;
 use tidegate_types::time::ManualClock;
@@ -30,6 +31,7 @@ struct Fixture {
     disk: Faulty,
     clock: Arc<ManualClock>,
     memory: Arc<MemoryLimit>,
+    key_indexing: Arc<KeyIndexing>,
 }
 
 impl Fixture {
@@ -45,8 +47,9 @@ impl Fixture {
         let id = TopicPartition { topic: TopicName::new("t").unwrap(), partition: PartitionIndex::new(0) };
         let store = Store::open(Arc::new(disk.clone()), Path::new("/data"), NodeId::new(1), Uuid::nil()).unwrap();
         let (log, _) = store.open_log(&id, TopicId::new(Uuid::nil()), config, clock.moment()).unwrap();
+        let key_indexing = KeyIndexing::new(crate::KEY_INDEX_MEMORY, limits);
         let context = PartitionContext {
-            key_indexing: KeyIndexing::new(crate::KEY_INDEX_MEMORY, &tidegate_types::Limits::default()),
+            key_indexing: Arc::clone(&key_indexing),
             disk: Arc::clone(&pool),
             clock: Arc::clone(&clock) as _,
             producer_expiration: Duration::from_secs(86_400),
@@ -66,7 +69,7 @@ impl Fixture {
             crate::faults::Faults::new(Arc::clone(&clock) as _).reporter(TopicId::new(Uuid::nil()), id.clone());
         let context = context.for_topic(&id.topic, config);
         let partition = Partition::start(id, assignment, log, context, reporter);
-        Self { partition, pool, disk, clock, memory }
+        Self { partition, pool, disk, clock, memory, key_indexing }
     }
 
     /// Keeps the disk thread busy until the returned sender is dropped.
@@ -159,6 +162,41 @@ async fn an_idle_partition_has_no_task_and_is_closed_with_its_last_handle() {
     drop(partition);
     let closed = tokio::time::timeout(Duration::from_secs(60), offsets.wait_for(|_| false)).await;
     assert!(closed.expect("the log is never closed").is_err());
+}
+
+/// The flush of a full key index ends while the log is being synced. The runtime has one thread, so a busy loop in the
+/// log task would keep the test from running until the sync is released.
+#[tokio::test]
+async fn a_delayed_leader_waits_for_its_disk_without_a_busy_loop() {
+    let config =
+        TopicConfig { durability: Durability::Replicated, flush_interval: Some(Duration::ZERO), ..Default::default() };
+    let fixture = Fixture::start_as(&Assignment::sole_leader(LeaderEpoch::ZERO), &config, &Limits::default());
+    fixture.append(1).wait(Duration::from_secs(60)).await.unwrap();
+    let index =
+        KeyIndexConfig { generation: 1, partition: PartitionIndex::new(0), partition_count: 1, keeps_history: false };
+    let no_memory = KeyIndexResources::new(0, 1, || ());
+    fixture.partition.with_log(move |log| log.open_key_index(index, &no_memory).map(drop)).await.unwrap().unwrap();
+
+    // The flush starts during the write, and so before the sync that `flush.ms` asks for.
+    let held = fixture.hold_disk();
+    let append = fixture.append(2);
+    tokio::task::yield_now().await;
+    fixture.key_indexing.is_flushing.send_replace(true);
+    fixture.disk.set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
+    drop(held);
+    append.wait(Duration::from_secs(60)).await.unwrap();
+
+    let (running, stopped) = sync_channel::<()>(0);
+    let disk = fixture.disk.clone();
+    let watchdog = std::thread::spawn(move || {
+        let waited = stopped.recv_timeout(Duration::from_secs(30));
+        disk.set_plan(FaultPlan::default());
+        waited
+    });
+    fixture.key_indexing.is_flushing.send_replace(false);
+    tokio::task::yield_now().await;
+    drop(running);
+    assert_eq!(watchdog.join().unwrap(), Err(RecvTimeoutError::Disconnected));
 }
 
 /// A request must fail as a whole if one of its partitions is closing.
