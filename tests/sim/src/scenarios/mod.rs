@@ -11,6 +11,7 @@ mod added_partitions;
 mod damage;
 mod failover;
 mod health;
+mod keys;
 mod leader_epochs;
 mod membership;
 mod moves;
@@ -35,6 +36,7 @@ const ALL: &[&[Workload]] = &[
     moves::ALL,
     queues::ALL,
     tombstones::ALL,
+    keys::ALL,
     leader_epochs::ALL,
     rare_branches::damaged_files::ALL,
     rare_branches::expiry::ALL,
