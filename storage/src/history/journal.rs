@@ -18,7 +18,7 @@ pub(super) static FILES_FREED: AtomicU64 = AtomicU64::new(0);
 impl World {
     /// Appends to most partitions, makes the records durable together, and repeats that a few times.
     pub(super) fn append_together(&mut self, turn: u64, random: &mut SplitMix) -> Check {
-        for round in 0..1 + random.below(12) {
+        for round in 0..1 + random.below(15) {
             let moment = self.moment();
             let time = self.now - self.jumped;
             let ahead = self.ahead;
@@ -72,6 +72,10 @@ impl World {
     pub(super) fn maintain_journal(&mut self, random: &mut SplitMix) -> Check {
         if self.journal_bytes == 0 || self.disk.is_off() || random.one_in(4) {
             return Ok(());
+        }
+        if random.one_in(80) {
+            self.report("   close the journal".to_owned());
+            self.store.as_ref().unwrap().journal().close();
         }
         self.run_detached_syncs(random)?;
         for log in self.store.as_ref().unwrap().journal().due() {

@@ -24,8 +24,8 @@ pub(super) fn path_of(directory: &Path, file: usize) -> PathBuf {
     directory.join(file.to_string())
 }
 
-/// Opens a journal file of `bytes` bytes, or creates it filled with zeros. Because the file is preallocated, later
-/// syncs need not write file system metadata. Stops early when `is_cancelled` returns true.
+/// Creates a journal file of `bytes` bytes, filled with zeros. Because the file is preallocated, later syncs need not
+/// write file system metadata. Stops early when `is_cancelled` returns true.
 ///
 /// # Errors
 /// [`Error::Io`]; no file is left.
@@ -36,9 +36,6 @@ pub(super) fn prepare(
     is_cancelled: impl Fn() -> bool,
 ) -> Result<Arc<dyn File>, Error> {
     let fill = || {
-        if io.length(path).is_ok_and(|length| length == bytes) {
-            return io.open(path).map_err(Error::io("open", path));
-        }
         remove_if_there(io, path)?;
         let file = io.create(path).map_err(Error::io("create", path))?;
         for position in (0..bytes).step_by(ZEROS.len()) {
@@ -52,7 +49,6 @@ pub(super) fn prepare(
         }
         Ok(file)
     };
-    // Sync an existing file too, because the process that created it may have been killed before syncing it.
     let sync = |file: Arc<dyn File>| {
         let synced = file.sync_data().and_then(|()| io.sync_dir(path.parent().unwrap_or(path)));
         synced.map(|()| file).map_err(Error::io("sync", path))

@@ -55,11 +55,7 @@ impl Journal {
     pub(crate) fn stop(&self) -> Result<bool, Error> {
         self.is_stopped.store(true, Ordering::Relaxed);
         let _alone = self.maintenance.lock();
-        self.change(|state| {
-            if state.open().is_some() {
-                state.phase = Phase::Closed;
-            }
-        });
+        self.close();
         self.empty_if_settled()
     }
 
@@ -78,25 +74,24 @@ impl Journal {
         Ok(true)
     }
 
-    /// Opens an empty journal for writing, and removes leftover journal files that do not have the required size.
+    /// Opens an empty journal for writing, after removing its old files, which may hold copies of deleted records.
     fn begin(&self, bytes: u64, take_space: &impl Fn(u64) -> Result<(), Error>) -> Result<(), Error> {
         let io = self.io.as_ref();
+        (0..FILES).try_for_each(|file| remove_if_there(io, &path_of(&self.directory, file)))?;
+
         let disk_bytes =
             || io.room(&self.directory).map(|room| room.total).map_err(Error::io("read the size of", &self.directory));
         let file_bytes = if bytes == 0 { 0 } else { file_bytes(bytes, disk_bytes()?) };
-        let paths = (0..FILES).map(|file| path_of(&self.directory, file));
-        paths
-            .filter(|path| io.length(path).is_ok_and(|length| length != file_bytes))
-            .try_for_each(|path| remove_if_there(io, &path))?;
         if file_bytes == 0 {
             return Ok(());
         }
+
         let id = Uuid::new_v4();
         let files = vec![self.prepare(0, file_bytes, take_space)?];
         let first = Checkpoint { id, files: 1, file_bytes, ..Checkpoint::default() };
         let saved = self.save(&mut self.checkpoint.lock(), |checkpoint| *checkpoint = first);
         // After an error the checkpoint may list the file, so the journal must be emptied before the file is removed.
-        let open = OpenJournal { id, ring: Ring::new(file_bytes), files, is_full: false };
+        let open = OpenJournal { id, ring: Ring::new(file_bytes), files, is_full: false, deadline: None };
         self.change(|state| state.phase = if saved.is_ok() { Phase::Open(open) } else { Phase::Closed });
         saved
     }
@@ -107,11 +102,8 @@ impl Journal {
         bytes: u64,
         take_space: &impl Fn(u64) -> Result<(), Error>,
     ) -> Result<Arc<dyn File>, Error> {
-        let path = path_of(&self.directory, file);
-        if self.io.length(&path).is_err() {
-            take_space(bytes)?;
-        }
-        prepare(self.io.as_ref(), &path, bytes, || self.is_stopped.load(Ordering::Relaxed))
+        take_space(bytes)?;
+        prepare(self.io.as_ref(), &path_of(&self.directory, file), bytes, || self.is_stopped.load(Ordering::Relaxed))
     }
 
     /// Advances the journal's checkpoint past each journal file whose batches are all synced in their segments, so that

@@ -13,6 +13,7 @@
 //! | a file is reused only after its logs are settled and the checkpoint has moved on | it may hold the only copy |
 //! | a log is settled and its groups are voided before truncation or removal | a replay would overwrite other records |
 //! | the journal is emptied only when all logs are settled | a log that fails to open keeps its records for repair |
+//! | an emptied journal's files are removed before it is opened again | they may hold copies of deleted records |
 //!
 //! While the journal is off, full or closed, each log syncs its own segment.
 //!
@@ -35,6 +36,7 @@ mod state;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidegate_types::SequencedBatch;
@@ -63,6 +65,8 @@ pub(crate) struct Group<'a> {
     pub(crate) batches: &'a [SequencedBatch],
     /// The log's directory.
     pub(crate) directory: &'a Path,
+    /// The log's compaction deadline, within which the journal's copy must be erased too.
+    pub(crate) deadline: Option<Duration>,
 }
 
 /// The state of the journal (write-ahead log) that is reported to operators.
@@ -102,8 +106,8 @@ impl std::fmt::Debug for Journal {
 
 impl Journal {
     /// Registers a callback that is invoked, on any thread, when the journal may need attention: logs must sync their
-    /// segments (see [`Journal::due`]), or journal files must be created or freed. Only the first registration has an
-    /// effect.
+    /// segments (see [`Journal::due`]), journal files must be created or freed, or [`Journal::deadline`] has changed.
+    /// Only the first registration has an effect.
     pub fn on_work(&self, wake: impl Fn() + Send + Sync + 'static) {
         let _ = self.wake.set(Box::new(wake));
     }
@@ -112,6 +116,22 @@ impl Journal {
     /// journal does not fill up.
     pub fn due(&self) -> Vec<LogKey> {
         self.state.lock().due()
+    }
+
+    /// The shortest compaction deadline of all records that the journal has accepted since it was opened. To meet it,
+    /// call [`Journal::close`] in time.
+    pub fn deadline(&self) -> Option<Duration> {
+        self.state.lock().open()?.deadline
+    }
+
+    /// Stops accepting appends, and makes all logs with records in the journal [due](Journal::due). Once they are
+    /// synced, maintenance removes the journal's files, and opens it again with new ones.
+    pub fn close(&self) {
+        self.change(|state| {
+            if state.open().is_some() {
+                state.phase = Phase::Closed;
+            }
+        });
     }
 
     pub fn status(&self) -> JournalStatus {
@@ -163,16 +183,18 @@ impl Journal {
             let place = open.ring.reserve(bytes);
             open.is_full = place.is_none();
             let place = place?;
+            let deadline = groups[..count].iter().filter_map(|group| group.deadline).chain(open.deadline).min();
+            let has_new_deadline = std::mem::replace(&mut open.deadline, deadline) != deadline;
             let id = open.id;
             let file = Arc::clone(&open.files[file_of(place.file_seq)]);
             for group in &groups[..count] {
                 let new = || JournaledLog { directory: Some(group.directory.to_owned()), unsettled: None };
                 state.logs.entry(group.entry.log).or_insert_with(new).unsettled.get_or_insert(place.file_seq);
             }
-            Some((count, place, id, file))
+            Some((count, place, id, file, has_new_deadline))
         });
-        let Some((count, place, id, file)) = reserved else { return 0 };
-        if place.position == 0 {
+        let Some((count, place, id, file, has_new_deadline)) = reserved else { return 0 };
+        if place.position == 0 || has_new_deadline {
             self.wake();
         }
         frame::encode(&mut frame, id, place.number, groups[..count].iter().map(|group| (group.entry, group.batches)));

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use uuid::Uuid;
 
@@ -18,8 +19,8 @@ pub(super) enum Phase {
     /// The journal has nothing to replay. It starts to accept writes once its first file has been created.
     Empty,
     Open(OpenJournal),
-    /// The journal contains data but accepts no writes, because the data is from an earlier process or a write has
-    /// failed. The journal is emptied once all its batches are synced in their segments.
+    /// The journal contains data but accepts no writes, because the data is from an earlier process or must be erased,
+    /// or because a write has failed. The journal is emptied once all its batches are synced in their segments.
     Closed,
 }
 
@@ -31,6 +32,8 @@ pub(super) struct OpenJournal {
     pub(super) files: Vec<Arc<dyn File>>,
     /// Whether the latest journal write was rejected for lack of space.
     pub(super) is_full: bool,
+    /// The shortest compaction deadline of the records in `files`.
+    pub(super) deadline: Option<Duration>,
 }
 
 /// A partition log that has batches in the journal (write-ahead log).

@@ -1,9 +1,15 @@
 //! The settings of a log, derived from its topic's configs.
 
+use std::time::Duration;
+
 use tidegate_types::TopicConfig;
 use tidegate_types::topic_config::Durability;
 
 use crate::producer_state::IdempotencyConfig;
+
+/// A log with a shorter compaction deadline does not use the journal (write-ahead log), because the journal would have
+/// to be erased too often.
+const JOURNALED_DEADLINE_MIN: Duration = Duration::from_mins(10);
 
 /// The configs of one log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,12 +24,17 @@ pub struct LogConfig {
     pub index_interval_bytes: u64,
     /// Whether each append is synced before the next.
     pub syncs_each_append: bool,
-    /// Whether small appends may be made durable through the journal (write-ahead log). False for a topic with a
-    /// compaction deadline (`max.compaction.lag.ms`), because the journal could keep a copy of a record after
-    /// compaction has removed it.
-    pub uses_journal: bool,
+    /// The time within which a deleted record must be gone from the disk (`max.compaction.lag.ms`), if there is one.
+    pub compaction_deadline: Option<Duration>,
     /// How long idempotency keys are remembered.
     pub keys: IdempotencyConfig,
+}
+
+impl LogConfig {
+    /// Whether small appends may be made durable through the journal (write-ahead log).
+    pub(super) fn uses_journal(&self) -> bool {
+        self.compaction_deadline.is_none_or(|deadline| deadline >= JOURNALED_DEADLINE_MIN)
+    }
 }
 
 impl From<&TopicConfig> for LogConfig {
@@ -39,7 +50,8 @@ impl From<&TopicConfig> for LogConfig {
             index_bytes: config.segment_index_bytes,
             index_interval_bytes: config.index_interval_bytes,
             syncs_each_append: config.durability == Durability::Fsync,
-            uses_journal: compaction_ms >= i64::MAX.unsigned_abs(),
+            compaction_deadline: (compaction_ms < i64::MAX.unsigned_abs())
+                .then(|| Duration::from_millis(compaction_ms)),
             keys: IdempotencyConfig { window_ms: config.key_window_ms, entries_max: config.key_window_entries },
         }
     }

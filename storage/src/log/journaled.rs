@@ -24,7 +24,7 @@ impl PartitionLog {
         // When a manifest entry is due, the segment itself must be synced.
         let is_plain = |bytes_before: u64| bytes_before + bytes < self.recorded_bytes + MANIFEST_INTERVAL_BYTES;
         self.config.syncs_each_append
-            && self.config.uses_journal
+            && self.config.uses_journal()
             && self.journal.staged_bytes + bytes < GROUP_BYTES_MAX
             && is_contiguous
             && self.disk.journal.is_accepting()
@@ -62,7 +62,12 @@ impl PartitionLog {
             end: self.log_end,
             bytes: u32::try_from(bytes).ok()?,
         };
-        Some(Group { entry, batches: &self.journal.staged, directory: &self.directory })
+        Some(Group {
+            entry,
+            batches: &self.journal.staged,
+            directory: &self.directory,
+            deadline: self.config.compaction_deadline,
+        })
     }
 
     /// Makes the appended records of `logs` durable, using one journal (write-ahead log) sync per 4 MiB. All logs must

@@ -14,8 +14,8 @@ impl Store {
     }
 
     /// Sets up a journal (write-ahead log) of at most `bytes` bytes, and frees the journal files that no log depends
-    /// on. If `bytes` is 0, removes the files of an empty journal. Call this at startup, and after syncing the logs
-    /// that [`Journal::due`] returns. Blocks while it creates a file.
+    /// on. Removes the files of an empty journal, and creates no new ones if `bytes` is 0. Call this at startup, and
+    /// after syncing the logs that [`Journal::due`] returns. Blocks while it creates a file.
     ///
     /// # Errors
     /// [`Error::Io`], including when the disk has no space for a file. Logs sync their own segments until a later call

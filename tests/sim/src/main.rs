@@ -19,6 +19,7 @@ mod trace;
 mod workloads;
 mod world;
 
+use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -111,11 +112,15 @@ async fn run_workloads() {
 }
 
 async fn finishes(name: &str, task: impl Future) {
-    let has_finished = timeout(checks::RECOVERY_MAX, task).await.is_ok();
-    assert!(
-        has_finished,
-        "{name} has not finished; health: {:?}; errors: {:?}",
-        checks::is_healthy(),
-        world().last_errors.lock()
-    );
+    let mut task = pin!(task);
+    let mut limit = checks::RECOVERY_MAX;
+    while timeout(limit, &mut task).await.is_err() {
+        limit = std::mem::take(&mut *world().idle_time.lock());
+        assert!(
+            !limit.is_zero(),
+            "{name} has not finished; health: {:?}; errors: {:?}",
+            checks::is_healthy(),
+            world().last_errors.lock()
+        );
+    }
 }

@@ -29,6 +29,8 @@ pub struct World {
     pub finishing: CancellationToken,
     /// The latest error of each kind of request that has not succeeded since. It explains a failed liveness check.
     pub last_errors: Mutex<BTreeMap<&'static str, String>>,
+    /// How long a scenario has waited on purpose. That time does not count towards its time limit.
+    pub idle_time: Mutex<Duration>,
 }
 
 pub fn world() -> &'static World {
@@ -48,6 +50,7 @@ impl World {
             healed: CancellationToken::new(),
             finishing: CancellationToken::new(),
             last_errors: Mutex::default(),
+            idle_time: Mutex::default(),
         });
     }
 

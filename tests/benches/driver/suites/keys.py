@@ -30,7 +30,6 @@ CONNECTIONS = 64
 BATCH_RECORDS = 100
 ROUND_SECONDS = 2
 INDEXED = {"key.index": "history", "key.idle.ms": "-1"}
-# Unlike a history, this topic has no deadline for erasing records, so it uses the journal as a plain topic does.
 LOOKUP = {"key.index": "lookup"}
 UNLIMITED = 1 << 60
 WAIT_SECONDS = 120

@@ -75,6 +75,12 @@ pub async fn until(what: &str, condition: impl Fn() -> bool) {
     eventually(|| if condition() { Ok(()) } else { Err(format!("waiting until {what}")) }).await;
 }
 
+/// Waits for a timer of the product, and extends the scenario's time limit by as much.
+pub async fn idle(time: Duration) {
+    *world().idle_time.lock() += time;
+    sleep(time).await;
+}
+
 pub fn disturb_inbound(node: NodeId, effect: Effect, time: Duration) {
     world().network.lock().push(Rule { from: [A, B, C].into(), to: [node].into(), effect, until: os::now() + time });
 }

@@ -301,6 +301,68 @@ fn a_clean_stop_needs_no_journal() {
     );
 }
 
+/// The journal reports the shortest compaction deadline of its records, and announces each change of it. A log with a
+/// very short deadline stays out of the journal.
+#[test]
+fn the_journal_knows_the_deadline_of_its_records() {
+    let mut node = Node::start(&Faulty::new());
+    let (wake, woken) = mpsc::channel();
+    node.store.journal().on_work(move || _ = wake.send(()));
+    let minutes = |minutes| Some(Duration::from_mins(minutes));
+    for (configured, journaled, reported) in [
+        (None, 3, None),
+        (minutes(9), 2, None),
+        (minutes(60), 3, minutes(60)),
+        (minutes(10), 3, minutes(10)),
+        (None, 3, minutes(10)),
+    ] {
+        node.logs[1]
+            .set_config(LogConfig { compaction_deadline: configured, ..LogConfig::from(&TopicConfig::default()) });
+        let before = node.store.journal().deadline();
+        woken.try_iter().for_each(drop);
+        assert_eq!((node.append_all(), node.store.journal().deadline()), (journaled, reported), "{configured:?}");
+        assert!(reported == before || woken.try_recv().is_ok(), "{configured:?}");
+
+        node.logs[1].sync().unwrap();
+        node.maintain();
+    }
+
+    node.store.journal().close();
+    node.maintain();
+    assert_eq!((node.append_all(), node.store.journal().deadline()), (3, None));
+}
+
+/// No file of the journal keeps a record after the journal was closed, or after any kind of restart.
+#[test]
+fn a_reopened_journal_has_no_old_records() {
+    let has_records = |disk: &Faulty| {
+        let read = |file| crate::io::read_small(disk, &path(&format!("journal/{file}"))).unwrap();
+        (0..4).filter_map(read).flatten().any(|byte| byte != 0)
+    };
+    let mut node = Node::start(&Faulty::new());
+    for _ in 0..10 {
+        assert_eq!(node.append_all(), 3);
+        node.maintain();
+    }
+    let mut disks = vec![node.disk.after_crash(Crash::Kill), node.disk.after_crash(Crash::LoseAll)];
+
+    node.store.journal().close();
+    node.store.maintain_journal(JOURNAL_BYTES).unwrap();
+    assert!(has_records(&node.disk), "the journal has the only synced copy of some records");
+    node.maintain();
+    assert!(node.store.journal().status().is_accepting && !has_records(&node.disk.after_crash(Crash::LoseAll)));
+    assert_eq!(records_after(&node.disk, Crash::LoseAll), [10; 3]);
+
+    node.append_all();
+    node.logs.drain(..).try_for_each(|log| log.close().map(drop)).unwrap();
+    node.store.note_clean_stop(1).unwrap();
+    disks.push(node.disk.after_crash(Crash::LoseAll));
+    for disk in disks {
+        assert!(has_records(&disk));
+        assert!(!has_records(&Node::start(&disk).disk.after_crash(Crash::LoseAll)));
+    }
+}
+
 /// After a power cut `log verify` names the records that only the journal has, `log dump` lists them, and a repair
 /// writes them.
 #[test]

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_cluster::{Gateway, NewTopic, Principal};
+use tidegate_cluster::{Acks, Gateway, NewTopic, Principal};
 use tidegate_model::security::{AUDIT_TOPIC, AuditKind, AuditedCall, AuditedRequest};
 use tidegate_storage::io::{Crash, Io as _};
 use tidegate_types::TopicName;
@@ -16,10 +16,11 @@ use tokio::time::sleep;
 use super::log::{Log, append};
 use super::{configure, disk, fail, find, kill, kill_and_start, start, stop, until_logged};
 use crate::checks::until_healthy;
-use crate::client::{read_all, request, request_to};
+use crate::client::{read_all, request, request_to, retry};
 use crate::disk::Access::{Create, MeasureSpace, Read, Remove, Rename, Sync, Write};
 use crate::disk::{DATA_DIRECTORY, FileErrors};
-use crate::scenarios::steps::{A, B, C, until};
+use crate::scenarios::damage::send;
+use crate::scenarios::steps::{A, B, C, idle, read_file, until};
 use crate::workloads::Workload;
 use crate::world::world;
 use crate::{os, trace};
@@ -28,6 +29,7 @@ pub const ALL: &[Workload] = scenarios![
     a_node_that_cannot_save_how_it_ended_assumes_the_worse_case,
     a_failed_journal_replay_loses_nothing,
     the_journal_forgets_a_topic_that_was_deleted,
+    the_journal_is_erased_within_a_compaction_deadline,
     the_next_start_removes_what_a_deletion_has_left,
     a_damaged_replica_is_replaced_despite_errors,
     logs_are_created_despite_errors,
@@ -103,6 +105,33 @@ async fn the_journal_forgets_a_topic_that_was_deleted() {
     let mut log = Log::create("deleted", &[C], ONE_SEGMENT).await;
     log.write().await;
     log.verify_after_kill().await;
+}
+
+/// The topic with the deadline is deleted, and nothing more is written. The journal has the only synced copy of another
+/// topic's record.
+async fn the_journal_is_erased_within_a_compaction_deadline() {
+    const KEY: &str = "personal-key";
+    let is_in_journal = || {
+        let has_key = |path: &PathBuf| memchr::memmem::find(&read_file(C, path.to_str().unwrap()), KEY.as_bytes());
+        find("journal", "").iter().any(|path| has_key(path).is_some())
+    };
+    configure(|config| config.journal_bytes = 1 << 20).await;
+    let mut kept = Log::create("kept", &[C], ONE_SEGMENT).await;
+    let config = [ONE_SEGMENT, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "600000")]].concat();
+    let erased = Log::create("erased", &[C], &config).await;
+    while !is_in_journal() {
+        retry("produce", |gateway| send(gateway, "erased", KEY, Some(0), Acks::All)).await.unwrap();
+    }
+    erased.delete().await;
+    kept.fill().await;
+
+    idle(Duration::from_secs(290)).await;
+    assert!(is_in_journal(), "the journal is erased more often than necessary");
+    until("the journal is erased", || !is_in_journal()).await;
+
+    world().machine(C).crash(Crash::LoseAll, Duration::MAX);
+    start(C).await;
+    kept.verify_recovery().await;
 }
 
 async fn the_next_start_removes_what_a_deletion_has_left() {
