@@ -223,8 +223,10 @@ async fn until_the_repair_has_removed_the_record() {
     let is_empty = |gateway: &'static Gateway| async move {
         gateway.topic_stats().iter().any(|stats| stats.topic.as_str() == TOPIC && stats.size_bytes == 0)
     };
+
+    // The repair's last file operation takes a random time, which can be as short as 2 ms.
     while !spawn(C, is_empty).await.unwrap() {
-        sleep(Duration::from_millis(5)).await;
+        sleep(Duration::from_millis(1)).await;
     }
     assert!(!has_logged("the log accepts writes again"));
 }
