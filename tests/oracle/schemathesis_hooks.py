@@ -10,6 +10,8 @@ BATCHES = "application/vnd.tidegate.batches"
 VALUE_PATHS = ("/records/{offset}", "/keys/{key}")
 # Creating thousands of partitions takes seconds and tests no more than a few.
 PARTITIONS_MAX = 8
+# The user that sends the generated requests.
+CALLER = "User:test/root"
 
 # With the default threshold, collecting garbage takes a sixth of the run.
 gc.set_threshold(200_000)
@@ -33,6 +35,9 @@ def before_call(context, case, kwargs):
     body = case.body
     if isinstance(body, dict) and type(body.get("partitions")) is int and PARTITIONS_MAX < body["partitions"] <= 10_000:
         case.body = {**body, "partitions": PARTITIONS_MAX}
+    # schemathesis reuses names from responses. With a quota for the caller, most later requests would only get 429.
+    if case.path == "/v1/security/quotas" and isinstance(body, dict) and body.get("principal") == CALLER:
+        case.body = {**body, "principal": "User:other"}
     # A write with a timeout of 0 correctly gets 504, but here every 5xx counts as an error.
     if case.query and "timeout_ms" in case.query and str(case.query["timeout_ms"]).isdigit():
         case.query["timeout_ms"] = max(30_000, int(case.query["timeout_ms"]))
