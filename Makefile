@@ -81,7 +81,7 @@ test-suite: setup ## Run the system tests against an unoptimised node (ARGS=clus
 	@$(CARGO) build --locked --workspace --bin tidegate
 	@$(CARGO) test --locked --workspace --test suite -- $(ARGS)
 
-test-outside: setup-tools node ## Run the tests that need large downloads (ARGS="kafka generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients identity-providers autobahn production kubernetes flights site")
+test-outside: setup-tools node ## Run the tests that need large downloads (ARGS="kafka generated-clients examples kafka-suites kafka-clients kafka-shares kafka-engines stream-clients durable-streams identity-providers autobahn production kubernetes flights site")
 	@tests/outside/run $(ARGS)
 
 verify: setup-test ## Run all checks without changing files: formatting, lints, tests, documentation and licences
@@ -188,6 +188,9 @@ outside/kafka-engines: node ## Run Streams and Connect with exactly-once while n
 outside/stream-clients: node ## Follow a topic over restarts with six WebSocket and SSE libraries at their default settings
 	@.ci/setup java
 	$(WITH_NODEJS) tests/clients/streams/run.sh $(BIN)/tidegate
+
+outside/durable-streams: node ## Run the Durable Streams protocol's test suite, and its clients while a leader is killed
+	$(WITH_NODEJS) tests/clients/durable-streams/run.sh $(BIN)/tidegate
 
 outside/identity-providers: node ## Test with Keycloak and oidc-provider, including a key rotation and an outage
 	@.ci/setup java

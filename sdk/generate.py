@@ -20,6 +20,8 @@ NOTICE = "Generated from openapi.json by sdk/generate.py. Do not edit it: run `m
 
 # These responses are endless streams, which the clients read with `follow`.
 STREAMS = {"followTopic", "openSocket"}
+# The operations with these tags belong to other protocols, which have their own clients.
+OTHER_PROTOCOLS = {"kafka-rest", "streams"}
 # These operations are safe to retry, although they have no Idempotency-Key.
 REPEATABLE_POSTS = set("""
     abortTransaction checkAcl commitTransaction createToken discardDeadLetters drainNode exportAccounts fetchPartitions
@@ -56,7 +58,7 @@ class Operation:
 def read_operations():
     for path, methods in DOCUMENT["paths"].items():
         for method, given in methods.items():
-            if given["operationId"] in STREAMS or "kafka-rest" in given["tags"]:
+            if given["operationId"] in STREAMS or OTHER_PROTOCOLS & set(given["tags"]):
                 continue
 
             body_type, body = next(iter(given.get("requestBody", {}).get("content", {}).items()), (None, None))

@@ -3,6 +3,10 @@
 use utoipa::openapi::OpenApi;
 use utoipa::openapi::path::Operation;
 
+/// The end of an undocumented route that lets the last parameter of a documented route contain slashes, which OpenAPI
+/// cannot express. Both routes are the same operation.
+pub(crate) const FURTHER_SEGMENTS: &str = "/{*further_segments}";
+
 /// An operation with its method and its path template.
 pub(crate) struct Endpoint<'d> {
     pub(crate) method: &'static str,

@@ -181,6 +181,14 @@ impl Client {
         self.write_once(call, 1, &ProduceOptions::default()).await
     }
 
+    /// Deletes a stream of the Durable Streams protocol, which is a key of a topic with `key.index=streams`.
+    ///
+    /// # Errors
+    /// Fails with `topic-not-found`, `no-key-index` or `stream-not-found`. The common request errors also apply.
+    pub async fn delete_stream(&self, topic: &str, name: &str) -> Result<(), Error> {
+        self.send(&Call::new(Method::DELETE, ["topics", topic, "streams", name])).await.map(drop)
+    }
+
     async fn write_once(&self, call: Call, records: usize, options: &ProduceOptions) -> Result<Produced, Error> {
         let mut call = options.on(call);
         call.headers.push(("idempotency-key", retry::new_key()));

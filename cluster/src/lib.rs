@@ -40,6 +40,7 @@ pub use gateway::{
     PeekedRecord, QueueChange, QueueDescription, QueueOverview, QueuePosition, QueueRecord, QueueStart, QueueStats,
     ReceiveRequest, Received, RecordAck, Revoked, SeekTarget, ShareHeartbeat, StallReport, Timing, Unsent,
 };
+pub use gateway::{DEFAULT_STREAM_TOPIC, StreamAddress, StreamPage, StreamReader, StreamStart};
 pub use idempotence::ProducerIdentity;
 pub use limits::{Incoming, Limit, LimitKind, LimitStatus, Permit, Permits};
 pub use node::config::{
@@ -70,7 +71,7 @@ pub use tidegate_machines::transactions::{
 };
 pub use tidegate_model::cursor::{Gap, GapReason, LogPosition, ResumedCursor, TopicCursor};
 pub use tidegate_model::error::{
-    AbortReason, CommitError, Error, InvalidCursor, KeyError, MemberError, QueueError, TransactionError,
+    AbortReason, CommitError, Error, InvalidCursor, KeyError, MemberError, QueueError, StreamError, TransactionError,
 };
 pub use tidegate_model::metadata::image::{
     Growth, KafkaAddress, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage,

@@ -46,6 +46,16 @@ python_packages() {
     mv "$INSTALLED/venv/requirements.txt" "$INSTALLED/venv/wanted.txt"
 }
 
+# npm_packages PACKAGE@VERSION…: installs them into $INSTALLED/node_modules.
+npm_packages() {
+    need npm "Node.js 20 or later, with npm"
+    [ "$(cat "$INSTALLED/npm-wanted.txt" 2> /dev/null)" != "$*" ] || return 0
+
+    echo "installing npm packages into $INSTALLED" >&2
+    npm install --prefix "$INSTALLED" --loglevel error --no-audit --no-fund --ignore-scripts --save-exact "$@" >&2
+    echo "$*" > "$INSTALLED/npm-wanted.txt"
+}
+
 # jars POM FOLDER
 jars() {
     local folder="$INSTALLED/$2"

@@ -34,6 +34,8 @@ class Process:
         self._stop_signal = stop_signal
         self._options = options | {"stdin": subprocess.DEVNULL, "start_new_session": True}
         self.child = None
+        # Whether the example goes on if the user kills this process.
+        self.may_end = False
 
     def start(self):
         with self.log.open("a") as log:
@@ -142,7 +144,8 @@ class Stage:
         end = time.monotonic() + PATIENCE_SECONDS
         while not (result := probe()):
             for process in self._processes:
-                assert not (process.has_ended() and process.child.returncode), f"{process.name} has failed"
+                has_failed = process.has_ended() and process.child.returncode and not process.may_end
+                assert not has_failed, f"{process.name} has failed"
             for task in self._tasks:
                 if task.done():
                     task.result()

@@ -7,7 +7,7 @@ import schemathesis
 from schemathesis.openapi.checks import UseAfterFree
 
 BATCHES = "application/vnd.tidegate.batches"
-VALUE_PATHS = ("/records/{offset}", "/keys/{key}")
+VALUE_PATHS = ("/records/{offset}", "/keys/{key}", "/stream/{name}", "/streams/{name}")
 # Creating thousands of partitions takes seconds and tests no more than a few.
 PARTITIONS_MAX = 8
 # The user that sends the generated requests.
@@ -43,6 +43,9 @@ def before_call(context, case, kwargs):
         case.query["timeout_ms"] = max(30_000, int(case.query["timeout_ms"]))
     if isinstance(body, dict) and type(body.get("timeout_ms")) is int and 0 < body["timeout_ms"] < 30_000:
         case.body = {**body, "timeout_ms": 30_000}
+    # The events of an open stream last for a minute.
+    if case.query and case.query.get("live") == "sse":
+        case.query["live"] = "long-poll"
     # schemathesis copies numbers from responses into headers, which must be strings.
     for name, value in list((case.headers or {}).items()):
         if not isinstance(value, (str, bytes)):

@@ -35,6 +35,12 @@ fn chat() {
 
 #[test]
 #[ignore = "make test-long"]
+fn ai_chat() {
+    script_output(example("ai-chat").arg("--check")).unwrap().inspect(assert_ok);
+}
+
+#[test]
+#[ignore = "make test-long"]
 fn orders() {
     check("orders");
 }

@@ -21,6 +21,7 @@ mod queues;
 mod read;
 mod sdk;
 mod security;
+mod streams;
 mod tidy;
 mod tls;
 mod topic;

@@ -127,6 +127,9 @@ error_codes! {
     /// The key has no record, or its last record is a tombstone.
     KeyNotFound = "key-not-found", "No such key", retryable: false, side_effects: None,
         advice: "Check the key. To create it only if it is still missing, write a record with `expected_key_end` 0.";
+    /// The stream does not exist, was deleted, or has expired.
+    StreamNotFound = "stream-not-found", "No such stream", retryable: false, side_effects: None,
+        advice: "Check the name. Create the stream with `PUT` before you append to it.";
     /// The node does not exist.
     NodeNotFound = "node-not-found", "No such node", retryable: false, side_effects: None,
         advice: "Use a node that `/v1/nodes` lists.";
@@ -190,6 +193,18 @@ error_codes! {
     /// A record's `expected_key_end` differs from the key's end, because the key was written or deleted meanwhile.
     KeyChanged = "key-changed", "Key has changed", retryable: false, side_effects: None,
         advice: "Read the key again, and decide whether to write with the new `key_end`. If the request was sent before without an `Idempotency-Key`, the change may be its own.";
+    /// The stream has another content type or expiry than the request, or already has a later `Stream-Seq`.
+    StreamConflict = "stream-conflict", "Request conflicts with the stream", retryable: false, side_effects: None,
+        advice: "`HEAD` shows the stream's content type and expiry. To change them, use a new stream.";
+    /// The stream is closed, so nothing can be appended to it.
+    StreamClosed = "stream-closed", "Stream is closed", retryable: false, side_effects: None,
+        advice: "Use a new stream. `Stream-Next-Offset` is the end of this one.";
+    /// A stream's producer has been replaced by one with the same id and a higher epoch.
+    StaleProducerEpoch = "stale-producer-epoch", "Producer epoch is stale", retryable: false, side_effects: None,
+        advice: "Stop writing. To take the stream over again, use a higher epoch than `Producer-Epoch`, and sequence 0.";
+    /// The offset is not a position in this stream. The stream was deleted and created again, or has lost data.
+    StreamOffsetGone = "stream-offset-gone", "Stream offset is gone", retryable: false, side_effects: None,
+        advice: "Discard what you have read, and read the stream again from `offset=-1`.";
     /// The topic has no key index, or has older records that are not in the partition of their key.
     NoKeyIndex = "no-key-index", "No key index", retryable: false, side_effects: None,
         advice: "Set `key.index=lookup` on the topic. If the error names a record, delete the records up to it, or copy the topic to a new one that has the index.";

@@ -68,6 +68,7 @@ pub use offset::{LeaderEpoch, Offset};
 pub use producer_id::{ProducerId, ProducerSequence};
 pub use record::key::{InvalidKey, Key};
 pub use record::set::{RecordSet, RecordSetBuilder};
+pub use record::stream::{StreamName, StreamOffset};
 pub use record::{Encoding, OwnedRecord, Record};
 pub use time::event::{EventTimeError, parse_event_time};
 pub use time::{Clock, Moment, Timestamp};

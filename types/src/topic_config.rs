@@ -57,6 +57,15 @@ pub enum KeyIndexMode {
     Lookup,
     /// Keys are indexed, and a record stays until its key is deleted or expires.
     History,
+    /// As `History`, but each key is a stream, which only the Durable Streams protocol writes.
+    Streams,
+}
+
+impl KeyIndexMode {
+    /// Whether a record stays until its key is deleted, and a tombstone hides the key's earlier records.
+    pub const fn keeps_history(self) -> bool {
+        matches!(self, Self::History | Self::Streams)
+    }
 }
 
 /// The type of a config's value.
@@ -241,8 +250,8 @@ pub const DEFINITIONS: &[ConfigDefinition] = &[
     define("idempotency.window.entries", ConfigType::Integer { min: 1, max: 2_000_000 }, "1000000", "Maximum number of Idempotency-Keys that a partition stores. When it is exceeded, the oldest keys are removed."),
     define("idempotency.window.ms", ConfigType::Integer { min: 1_000, max: 604_800_000 }, "600000", "How long a partition stores an Idempotency-Key after its records were written, in ms."),
     define("index.interval.bytes", ConfigType::Integer { min: 0, max: i32::MAX as i64 }, "4096", "Size of the log between two entries of the offset index, in bytes."),
-    define(KEY_IDLE, at_least(-1), "-1", "How long after its last record a key is deleted, in ms; -1 means never, and other values must be at least 1000. A topic with key.index=history must set it, and other topics cannot."),
-    define(KEY_INDEX, ConfigType::OneOf(&["none", "lookup", "history"]), "none", "Whether records can be read by key. 'lookup' adds an index to any topic. 'history' also keeps every record until its key is deleted or expires, and can be chosen only when the topic is created. Both require keys and a fixed number of partitions."),
+    define(KEY_IDLE, at_least(-1), "-1", "How long after its last record a key is deleted, in ms; -1 means never, and other values must be at least 1000. A topic with key.index=history must set it. With key.index=streams, it is the default and maximum TTL of a stream. Other topics cannot set it."),
+    define(KEY_INDEX, ConfigType::OneOf(&["none", "lookup", "history", "streams"]), "none", "Whether records can be read by key. 'lookup' adds an index to any topic. 'history' also keeps every record until its key is deleted or expires, and 'streams' is a history that only the Durable Streams protocol writes; these two can be chosen only when the topic is created. All three require keys and a fixed number of partitions."),
     define("max.compaction.lag.ms", at_least(1), NEVER, "Maximum time between writing a record and compacting it, in ms."),
     define("max.message.bytes", ConfigType::Integer { min: 0, max: i32::MAX as i64 }, "1048588", "Maximum size of a stored batch, in bytes. A value above 32 MiB acts as 32 MiB."),
     define("message.timestamp.after.max.ms", at_least(0), "3600000", "Maximum time by which a record's timestamp can be later than the node's clock, in ms."),
@@ -418,13 +427,14 @@ impl TopicConfig {
         let key_index = match get(KEY_INDEX) {
             "lookup" => KeyIndexMode::Lookup,
             "history" => KeyIndexMode::History,
+            "streams" => KeyIndexMode::Streams,
             _ => KeyIndexMode::None,
         };
         Ok(Self {
             // Compaction is what removes the deleted keys of a history.
             cleanup_policy: CleanupPolicy {
                 delete: policies.contains(&"delete"),
-                compact: policies.contains(&"compact") || key_index == KeyIndexMode::History,
+                compact: policies.contains(&"compact") || key_index.keeps_history(),
             },
             key_index,
             key_idle_ms: bounded(KEY_IDLE),

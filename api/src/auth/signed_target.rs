@@ -9,10 +9,11 @@ pub fn signed_target(path: &str, query: &str) -> Option<String> {
     let key = query::value(query, "key").ok()?;
     // This parameter changes which key the same path names.
     let key_encoding = query::value(query, "key_encoding").ok()?;
-    let segments: Vec<&str> = path.strip_prefix("/v1/topics/")?.split('/').collect();
+    let segments: Vec<&str> = path.strip_prefix("/v1/")?.split('/').collect();
     let reads_one_key = match segments.as_slice() {
-        [_, "keys", name] | [_, "keys", name, "records"] => !name.is_empty(),
-        [_, "stream"] => key.is_some(),
+        ["topics", _, "keys", name] | ["topics", _, "keys", name, "records"] => !name.is_empty(),
+        ["topics", _, "streams", name, ..] | ["stream", name, ..] => !name.is_empty(),
+        ["topics", _, "stream"] => key.is_some(),
         _ => false,
     };
     reads_one_key.then(|| serde_json::json!([path, key, key_encoding]).to_string())
@@ -30,7 +31,9 @@ mod tests {
     /// A URL that can read more than one key has no target.
     #[test]
     fn only_reads_of_one_key_are_signed() {
-        for rest in ["keys", "keys/", "stream", "stream?key_prefix=a", "stream?key=a&%6bey=b", "export.csv?key=a"] {
+        for rest in
+            ["keys", "streams/", "stream", "keys/", "stream?key_prefix=a", "stream?key=a&%6bey=b", "export.csv?key=a"]
+        {
             assert_eq!(target(rest), None, "{rest}");
         }
     }

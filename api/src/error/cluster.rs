@@ -3,7 +3,7 @@
 use axum::http::HeaderValue;
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use serde_json::{Value, json};
-use tidegate_cluster::{CommitError, KeyError, MemberError, TransactionError};
+use tidegate_cluster::{CommitError, KeyError, MemberError, StreamError, TransactionError};
 use tidegate_model::error::{Difference, RangeReason};
 use tidegate_model::security::{AccessError, CredentialFault};
 use tidegate_types::suggest::nearest;
@@ -59,6 +59,7 @@ impl From<tidegate_cluster::Error> for ApiError {
             Error::Quorum(_) | Error::TooManyPartitions { .. } | Error::Cursor(_) => problem,
             Error::Transaction(error) => transaction_extras(problem, error),
             Error::Key(error) => key_extras(problem, error),
+            Error::Stream(error) => stream_extras(problem, error),
             Error::Commit(error) => commit_extras(problem, &error),
             Error::Member(error) => member_extras(problem, &error),
             Error::IdempotencyKeyReused | Error::UnknownProducerId(_) | Error::NotWritten => problem,
@@ -140,6 +141,20 @@ fn key_extras(problem: ApiError, error: KeyError) -> ApiError {
         KeyError::Changed { index, expected, key_end } => {
             problem.with("index", index).with("expected_key_end", expected.get()).with("key_end", key_end.get())
         }
+    }
+}
+
+fn stream_extras(problem: ApiError, error: StreamError) -> ApiError {
+    match error {
+        StreamError::Fenced { current } => {
+            problem.with("current_epoch", current).header(PRODUCER_EPOCH, current.into())
+        }
+        StreamError::Gap { expected, received } => problem
+            .with("expected_seq", expected)
+            .with("received_seq", received)
+            .header(PRODUCER_EXPECTED_SEQ, expected.into())
+            .header(PRODUCER_RECEIVED_SEQ, received.into()),
+        _ => problem,
     }
 }
 

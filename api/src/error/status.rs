@@ -15,10 +15,10 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         | E::InvalidCursor | E::InvalidReceipt | E::InvalidFrame | E::UnknownField | E::UnknownParameter
         => StatusCode::BAD_REQUEST,
         E::Unauthenticated => StatusCode::UNAUTHORIZED,
-        E::Forbidden | E::OriginNotAllowed | E::HostNotAllowed => StatusCode::FORBIDDEN,
+        E::Forbidden | E::OriginNotAllowed | E::HostNotAllowed | E::StaleProducerEpoch => StatusCode::FORBIDDEN,
         E::RouteNotFound | E::TopicNotFound | E::PartitionNotFound | E::RecordNotFound | E::NodeNotFound
         | E::ReassignmentNotFound | E::GroupNotFound | E::QueueNotFound | E::UserNotFound | E::TokenNotFound
-        | E::TransactionNotFound | E::UnknownMember | E::KeyNotFound => StatusCode::NOT_FOUND,
+        | E::TransactionNotFound | E::UnknownMember | E::KeyNotFound | E::StreamNotFound => StatusCode::NOT_FOUND,
         E::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
         E::RequestTimeout => StatusCode::REQUEST_TIMEOUT,
         E::TopicAlreadyExists | E::TopicDiffers | E::QueueDiffers | E::NameInUse | E::LeaseOver | E::LeaseLost
@@ -26,7 +26,8 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         | E::GroupNotEmpty | E::ReassignmentInProgress | E::ClusterChangeRefused | E::OffsetChanged
         | E::TransactionAborted | E::TransactionCommitted | E::TransactionConflict | E::InstanceIdInUse
         | E::PartitionNotAssigned | E::InconsistentAssignor | E::SnapshotInterrupted | E::TooManyPartitions
-        | E::KeyChanged | E::NoKeyIndex => StatusCode::CONFLICT,
+        | E::KeyChanged | E::NoKeyIndex | E::StreamConflict | E::StreamClosed => StatusCode::CONFLICT,
+        E::StreamOffsetGone => StatusCode::GONE,
         E::BodyTooLarge | E::RecordTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         E::UriTooLong => StatusCode::URI_TOO_LONG,
         E::HeadersTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,

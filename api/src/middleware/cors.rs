@@ -16,7 +16,7 @@ const ALLOW_PRIVATE_NETWORK: HeaderName = HeaderName::from_static("access-contro
 const METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE";
 const ALLOWED_HEADERS: &str = "authorization, content-type, content-encoding, idempotency-key, if-match, if-none-match, last-event-id, \
     metadata-version, prefer, producer-epoch, producer-id, producer-seq, record-key, record-key-base64, record-partition, \
-    record-timestamp, request-id, route, traceparent";
+    record-timestamp, request-id, route, stream-closed, stream-expires-at, stream-seq, stream-ttl, traceparent";
 /// Prefixes of request headers that CORS allows. Clients choose the rest of the name, as in `Record-Header-Unit`.
 const ALLOWED_PREFIXES: [&str; 2] = ["record-header-", "ce-"];
 const EXPOSED_HEADERS: &str = "next-offset, high-watermark, last-stable-offset, log-start-offset, caught-up, \
@@ -24,7 +24,9 @@ const EXPOSED_HEADERS: &str = "next-offset, high-watermark, last-stable-offset, 
     ratelimit-policy, producer-duplicate, producer-epoch, producer-expected-seq, producer-next-seq, producer-received-seq, \
     idempotency-replayed, idempotency-window, record-key, record-key-base64, record-key-omitted, \
     record-timestamp, record-tombstone, record-event-omitted, \
-    receipt, delivery, record-id, record-topic, record-partition, record-offset, key-end, \
+    receipt, delivery, record-id, record-topic, record-partition, record-offset, key-end, producer-seq, \
+    stream-closed, stream-cursor, stream-expires-at, stream-next-offset, stream-sse-data-encoding, stream-ttl, \
+    stream-up-to-date, \
     preference-applied, metadata-version, request-id, ce-id, ce-source, ce-specversion, ce-type, ce-time, ce-subject, ce-dataschema";
 const MAX_AGE_SECONDS: &str = "7200";
 

@@ -47,6 +47,7 @@ use self::routing::RoutingHeaders;
 use crate::auth::credential::take_ticket;
 use crate::error::ApiError;
 use crate::headers::{PROBLEM_JSON, REQUEST_ID};
+use crate::operation_list::FURTHER_SEGMENTS;
 use crate::produce::hints;
 use crate::request::{ContentCoding, IgnoredFields, accepted_coding};
 use crate::response::counted_body;
@@ -212,7 +213,8 @@ where
         // Routes are always ready, so a clone can be called.
         let mut route = self.inner.clone();
         let state = self.layer.config.state.clone();
-        self.layer.around(request, template.as_ref().map(MatchedPath::as_str), &client, move |mut request, caller| {
+        let template = template.as_ref().map(|template| template.as_str().trim_end_matches(FURTHER_SEGMENTS));
+        self.layer.around(request, template, &client, move |mut request, caller| {
             if caller.is_some() {
                 request.extensions_mut().insert(state.for_caller(caller));
             }

@@ -15,9 +15,9 @@ const UNMATCHED: &str = "unmatched";
 const UNDOCUMENTED: &str = "docs";
 
 /// The HTTP statuses that have their own metric series. All others are counted as `other`.
-const STATUSES: [u16; 28] = [
-    200, 201, 202, 204, 304, 308, 400, 401, 403, 404, 405, 406, 408, 409, 412, 413, 414, 415, 416, 421, 422, 429, 431,
-    500, 501, 503, 504, 101,
+const STATUSES: [u16; 29] = [
+    200, 201, 202, 204, 304, 308, 400, 401, 403, 404, 405, 406, 408, 409, 410, 412, 413, 414, 415, 416, 421, 422, 429,
+    431, 500, 501, 503, 504, 101,
 ];
 
 /// The HTTP statuses on which alerts are based. Their metric series are exported as 0 from the start, because

@@ -26,6 +26,9 @@ const TOMBSTONE: HeaderName = HeaderName::from_static("record-tombstone");
 /// This response header is set if a CloudEvent's attributes were left out because they cannot be sent as HTTP headers.
 const EVENT_OMITTED: HeaderName = HeaderName::from_static("record-event-omitted");
 
+/// The `Content-Security-Policy` of a body that a producer has chosen.
+pub(crate) const SANDBOX: HeaderValue = HeaderValue::from_static("sandbox; default-src 'none'");
+
 /// The longest key that is sent in a header. Kafka clients can write longer keys, but HTTP clients would reject the
 /// response.
 const KEY_BYTES_MAX: usize = 64 << 10;
@@ -64,7 +67,7 @@ pub(crate) fn headers(found: &FoundRecord) -> HeaderMap {
     if let Some(content_type) = content_type {
         headers.insert(CONTENT_TYPE, content_type);
     }
-    headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox; default-src 'none'"));
+    headers.insert(CONTENT_SECURITY_POLICY, SANDBOX);
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers
 }
@@ -103,7 +106,7 @@ fn content_type(found: &FoundRecord) -> Option<HeaderValue> {
 }
 
 /// Whether `stated` is `type/subtype` in visible ASCII, with or without parameters.
-fn is_media_type(stated: &[u8]) -> bool {
+pub(crate) fn is_media_type(stated: &[u8]) -> bool {
     let essence = stated.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii();
     let mut halves = essence.split(|byte| *byte == b'/');
     let token =

@@ -27,8 +27,8 @@ pub use lines::{BodyLines, Lines, SplitRule};
 pub(crate) use negotiation::accepted_coding;
 pub use negotiation::{accepts_coding, content_type, etag_matches, is_json, is_json_lines, require_json};
 pub(crate) use path::{
-    AckPath, StepPath, TransactionalIdPath, number as path_number, read_queue_name, read_transaction_id,
-    read_transactional_id, require_partition,
+    AckPath, StepPath, TransactionalIdPath, number as path_number, read_queue_name, read_topic_name,
+    read_transaction_id, read_transactional_id, require_partition,
 };
 pub use path::{
     GroupMemberPath, GroupPath, JobPath, NodePath, PartitionPath, ProducerPath, QueuePath, ReassignmentPath,

@@ -405,7 +405,7 @@ fn topic(params: &RawPathParams) -> Result<TopicName, ApiError> {
     read_topic_name(param(params, "topic"))
 }
 
-pub(super) fn read_topic_name(name: &str) -> Result<TopicName, ApiError> {
+pub(crate) fn read_topic_name(name: &str) -> Result<TopicName, ApiError> {
     TopicName::new(name)
         .map_err(|why| ApiError::new(ErrorCode::TopicNotFound, format!("no topic can have that name: {why}")))
 }

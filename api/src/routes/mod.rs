@@ -6,6 +6,7 @@
 //! | `produce` | writing records |
 //! | `read` | fetching, following, searching and exporting records; the handshake of the WebSocket |
 //! | `keys` | reading, listing and deleting the keys of an indexed topic |
+//! | `streams` | the Durable Streams protocol |
 //! | `groups` | the members of consumer groups |
 //! | [`work`] | the workers of queues |
 //! | `transactions` | writing and ending transactions |
@@ -18,6 +19,7 @@ mod keys;
 mod produce;
 mod read;
 pub(crate) mod shortcut;
+mod streams;
 mod transactions;
 pub mod work;
 
@@ -32,6 +34,7 @@ pub fn router() -> OpenApiRouter<ApiState> {
         .merge(produce::router())
         .merge(read::router())
         .merge(keys::router())
+        .merge(streams::router())
         .merge(groups::router())
         .merge(work::router())
         .merge(transactions::router())

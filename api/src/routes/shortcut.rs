@@ -20,6 +20,7 @@ use super::produce::raw::{ProduceRawQuery, produce_raw};
 use super::produce::records::{ProduceQuery, ProduceToPartitionQuery, produce_records, produce_to_partition};
 use super::read::fetch::query::{FetchBatchesQuery, FetchQuery};
 use super::read::fetch::{fetch_batches, fetch_records};
+use super::streams;
 use crate::connection::Shortcut;
 use crate::error::ApiError;
 use crate::middleware::MiddlewareLayer;
@@ -50,6 +51,7 @@ enum Route {
     ToPartition(PartitionPath, ProduceToPartitionQuery),
     Fetch(PartitionPath, FetchQuery),
     FetchBatches(PartitionPath, FetchBatchesQuery),
+    AppendToStream,
 }
 
 impl Route {
@@ -62,6 +64,10 @@ impl Route {
         if request.headers().get(CONNECTION).is_some_and(|value| !value.as_bytes().eq_ignore_ascii_case(b"keep-alive"))
         {
             return None;
+        }
+        if let Some(name) = request.uri().path().strip_prefix(streams::DEFAULT_PREFIX) {
+            let is_plain = !name.is_empty() && !name.starts_with('/') && !name.ends_with('/');
+            return (is_plain && request.method() == Method::POST).then_some(Self::AppendToStream);
         }
         let (topic, rest) = request.uri().path().strip_prefix("/v1/topics/")?.split_once(['/'])?;
         let topic = TopicName::new(topic).ok()?;
@@ -96,6 +102,7 @@ impl Route {
             Self::Records(..) => "/v1/topics/{topic}/records",
             Self::ToPartition(..) | Self::Fetch(..) => "/v1/topics/{topic}/partitions/{partition}/records",
             Self::FetchBatches(..) => "/v1/topics/{topic}/partitions/{partition}/batches",
+            Self::AppendToStream => streams::DEFAULT_TEMPLATE,
         }
     }
 
@@ -106,6 +113,7 @@ impl Route {
             Self::ToPartition(path, query) => Box::pin(produce_to_partition(state, path, Query(query), request)),
             Self::Fetch(path, query) => Box::pin(fetch_records(state, path, Query(query), request)),
             Self::FetchBatches(path, query) => Box::pin(fetch_batches(state, path, Query(query), request)),
+            Self::AppendToStream => Box::pin(streams::append(state, request)),
         }
     }
 }
@@ -131,6 +139,7 @@ mod tests {
         assert_eq!(operation("POST", "/v1/topics/t/partitions/10/records?acks=none").unwrap(), "produceToPartition");
         assert_eq!(operation("GET", "/v1/topics/t/partitions/0/records?offset=1").unwrap(), "fetchRecords");
         assert_eq!(operation("GET", "/v1/topics/t/partitions/0/batches?offset=1").unwrap(), "fetchBatches");
+        assert_eq!(operation("POST", "/v1/stream/a/b").unwrap(), "appendToStream");
     }
 
     /// Other operations take the router, and so do paths and queries that need decoding or are wrong.

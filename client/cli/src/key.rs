@@ -270,8 +270,18 @@ async fn put(arguments: &WriteArguments, value: Value, invocation: &Invocation) 
 async fn delete(arguments: &WriteArguments, invocation: &Invocation) -> Result<(), Failure> {
     let topic = arguments.target.topic();
     let key = arguments.target.key()?;
-    let produced = invocation.client()?.delete_key(topic, key.as_bytes(), arguments.expected_key_end).await?;
-    report(topic, &produced, true, &invocation.output)
+    let client = invocation.client()?;
+    let deleted = client.delete_key(topic, key.as_bytes(), arguments.expected_key_end).await;
+
+    // A topic with streams accepts no other write than those of its protocol, which has no conditions.
+    if deleted.is_err()
+        && let (Ok(name), None) = (std::str::from_utf8(key.as_bytes()), arguments.expected_key_end)
+        && client.describe_topic(topic).await.is_ok_and(|topic| topic.key_index() == "streams")
+    {
+        client.delete_stream(topic, name).await?;
+        return invocation.output.change(&json!({"topic": topic, "key_end": 0}), "the stream is deleted");
+    }
+    report(topic, &deleted?, true, &invocation.output)
 }
 
 /// Prints where the record was written, and the key's new `key_end`.

@@ -84,7 +84,7 @@ impl PartitionDescription {
 }
 
 impl TopicDescription {
-    /// The topic's config `key.index`: `none`, `lookup` or `history`.
+    /// The topic's config `key.index`: `none`, `lookup`, `history` or `streams`.
     pub fn key_index(&self) -> &str {
         self.config.get(tidegate_types::topic_config::KEY_INDEX).map_or("none", |entry| entry.value.as_str())
     }

@@ -11,6 +11,7 @@ use tidegate_model::metadata::quorum::{MetadataQuorum as _, QuorumError};
 use tidegate_storage::inspect::{FoundTopic, LostMetadata};
 use tidegate_storage::kv::KvStore;
 use tidegate_types::Timestamp;
+use tidegate_types::topic_config::KeyIndexMode;
 use uuid::Uuid;
 
 use super::quorum::{Bootstrap, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
@@ -18,10 +19,10 @@ use super::quorum::{Bootstrap, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftT
 /// The configs given to a topic whose lost metadata is rebuilt. They keep all records, because the topic's original
 /// configs are unknown and the defaults might delete records.
 pub fn configs_of(topic: &FoundTopic) -> BTreeMap<String, String> {
-    let configs: &[_] = if topic.is_history {
-        &[("key.idle.ms", "-1"), ("key.index", "history")]
-    } else {
-        &[("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")]
+    let configs: &[_] = match topic.history {
+        Some(KeyIndexMode::Streams) => &[("key.index", "streams")],
+        Some(_) => &[("key.idle.ms", "-1"), ("key.index", "history")],
+        None => &[("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")],
     };
     configs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }

@@ -11,6 +11,7 @@ pub mod marker;
 pub mod metadata;
 pub mod queues;
 pub mod security;
+pub mod streams;
 pub mod tasks;
 pub mod user_limit;
 pub mod verification;

@@ -10,6 +10,7 @@ use tidegate_model::metadata::history::HistoryChange;
 use tidegate_model::metadata::key_index::MisplacedRecords;
 use tidegate_storage::keys::{KeyRange, ListedKey};
 use tidegate_types::limits::BATCH_HEADER_BYTES;
+use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{Encoding, Limits, Offset, RecordSetBuilder};
 use tokio::time::{sleep, timeout};
 
@@ -73,7 +74,8 @@ impl Broker {
             let before = std::mem::take(&mut expired_ends);
             for replica in self.partitions().indexed_replicas() {
                 let offsets = replica.partition.offsets();
-                let Some(idle_ms) = replica.topic.config.key_idle_ms.filter(|_| offsets.is_serving()) else { continue };
+                let is_due = offsets.is_serving() && replica.topic.config.key_index == KeyIndexMode::History;
+                let Some(idle_ms) = replica.topic.config.key_idle_ms.filter(|_| is_due) else { continue };
                 let id = (replica.id(), offsets.role.epoch());
                 let done = before.get(&id).copied().unwrap_or(Offset::ZERO);
 

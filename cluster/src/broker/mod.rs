@@ -10,6 +10,7 @@ mod orphans;
 pub mod peer_service;
 mod queues;
 mod registration;
+mod streams;
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -94,6 +94,7 @@ impl Broker {
         self.inner.partitions.spawn(|_| self.clone().run_compaction());
         self.inner.partitions.spawn(|_| self.clone().check_indexed_records());
         self.inner.partitions.spawn(|_| self.clone().expire_keys());
+        self.inner.partitions.spawn(|_| self.clone().expire_streams());
         self.inner.partitions.spawn(|_| self.clone().resign());
         self.inner.partitions.spawn(|_| self.clone().replace_damaged());
         self.inner.partitions.spawn(|_| self.clone().abort_orphans());

@@ -10,6 +10,7 @@ use tidegate_model::error::Error;
 use tidegate_model::log_state::{Generation, LogState, PartitionRef};
 use tidegate_model::marker::{Marker, MarkerReceipt};
 use tidegate_model::metadata::image::VersionedImage;
+use tidegate_model::streams::{Messages, StreamReply};
 use tidegate_storage::Isolation;
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, RecordBatch, StoredBatches, Timestamp};
 use tokio::sync::watch;
@@ -23,6 +24,7 @@ use crate::partition::{Partition, PartitionOffsets};
 use crate::replica_manager::PartitionRegistry;
 use crate::stored::append::{AppendReceipt, Payload};
 use crate::stored::keys::{KeyBatches, KeyPosition, KeyRead};
+use crate::stored::streams::StreamAttempt;
 use crate::stored::{ReadOwner, ReadRange};
 
 /// Another node can ask a partition's leader to respond as soon as the partition's offsets change (a long poll). The
@@ -88,6 +90,15 @@ impl OwnPartitions {
                     reply(async { self.get(&of)?.revoke_guards(producer).await }.await)
                 }
                 PartitionCall::Append { of, appends, .. } => reply(self.append(&of, &appends, batches, wait).await),
+                PartitionCall::WriteStream { of, epoch, mut attempt } => reply(
+                    async {
+                        let damaged = || Error::Internal("another node has sent damaged messages".to_owned());
+                        Arc::make_mut(&mut attempt.request).messages =
+                            Messages::decode(&batches).ok_or_else(damaged)?;
+                        self.write_stream(&of, epoch, attempt, self.request_memory(), Instant::now() + wait).await
+                    }
+                    .await,
+                ),
                 PartitionCall::Lookup { of, sequences } => {
                     reply(async { self.get(&of)?.find_duplicate(sequences).await }.await)
                 }
@@ -270,6 +281,19 @@ impl OwnPartitions {
         }
         refusal.into_iter().for_each(|refusal| results.resize(heads.len(), Err(refusal)));
         Ok(results)
+    }
+
+    /// An attempt is bound to a leader epoch, so that a later leader's rejection of the request is final.
+    pub(super) async fn write_stream(
+        &self,
+        of: &PartitionRef,
+        epoch: LeaderEpoch,
+        attempt: StreamAttempt,
+        memory: &Limit,
+        deadline: Instant,
+    ) -> Result<StreamReply, Error> {
+        let partition = Some(self.get(of)?).filter(|partition| partition.epoch() == epoch);
+        partition.ok_or(Error::LeaderUnavailable)?.write_stream(attempt, memory, deadline).await
     }
 
     pub(super) async fn end_transaction(

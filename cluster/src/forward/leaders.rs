@@ -14,17 +14,20 @@ use tidegate_model::error::Error;
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::marker::{Marker, MarkerReceipt};
 use tidegate_model::metadata::image::{MetadataImage, NodeState, PartitionState, Topic, VersionedImage};
+use tidegate_model::streams::StreamReply;
 use tidegate_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicPartition};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::answers::OwnPartitions;
 use super::messages::{Envelope, PartitionCall, Reply, WRITE_WAIT, decode, encode};
+use crate::limits::Limit;
 use crate::node::rates::NodeTraffic;
 use crate::partition::HAND_OVER_MAX;
 use crate::peer::message::{Kind, PeerError, PeerRequest};
 use crate::replica_manager::PartitionRegistry;
+use crate::stored::streams::StreamAttempt;
 
 /// How long a request without a timeout waits for a partition to get a leader.
 pub(super) const LEADER_WAIT: Duration = Duration::from_secs(10);
@@ -234,6 +237,31 @@ impl Leaders {
         let call = PartitionCall::EndTransaction { of: of.clone(), marker, visible_at };
         let (receipt, _) = self.call_node(of, leader, &call, &[]).await?.read()?;
         Ok(receipt)
+    }
+
+    /// Sends one attempt of a request for a stream to `leader`, which may be this node.
+    ///
+    /// # Errors
+    /// [`Error::Stream`]; otherwise as [`Leaders::call_node`].
+    pub(crate) async fn write_stream(
+        &self,
+        of: &PartitionRef,
+        leader: LeaderAndEpoch,
+        attempt: StreamAttempt,
+        memory: &Limit,
+        deadline: Instant,
+    ) -> Result<StreamReply, Error> {
+        if self.is_me(leader.node) {
+            return self.own.write_stream(of, leader.epoch, attempt, memory, deadline).await;
+        }
+
+        let _memory = memory.admit(attempt.request.batch_bytes())?;
+        let messages = [Bytes::copy_from_slice(attempt.request.messages.encoded())];
+        let call = PartitionCall::WriteStream { of: of.clone(), epoch: leader.epoch, attempt };
+        let sent = self.call_node(of, leader, &call, &messages);
+        drop(messages);
+        let (reply, _) = timeout_at(deadline, sent).await.map_err(|_| Error::WriteTimeout)??.read()?;
+        Ok(reply)
     }
 
     /// Sends a request to a partition's leader once, without retries. Both the request and the response can carry

@@ -18,13 +18,14 @@ use tidegate_model::log_state::{Generation, PartitionRef};
 use tidegate_model::marker::Marker;
 use tidegate_storage::Isolation;
 use tidegate_storage::keys::KeyRange;
-use tidegate_types::{Offset, PartitionIndex, ProducerEpoch};
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch};
 
 use super::remote_error::RemoteError;
 use crate::peer::message::json;
 use crate::stored::ReadRange;
 use crate::stored::append::{Acks, BatchSequences, Conditions};
 use crate::stored::keys::KeyRead;
+use crate::stored::streams::StreamAttempt;
 
 /// How long a leader may take to process a forwarded write that has no timeout of its own.
 pub(super) const WRITE_WAIT: Duration = Duration::from_secs(30);
@@ -82,6 +83,8 @@ pub(crate) enum PartitionCall {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         timeout_ms: Option<u32>,
     },
+    /// Decides a request for a stream, if the receiver still leads in `epoch`. The messages follow the request's JSON.
+    WriteStream { of: PartitionRef, epoch: LeaderEpoch, attempt: StreamAttempt },
     /// Returns the result of an earlier append with the same producer id, epoch and sequences, or `null`.
     Lookup { of: PartitionRef, sequences: BatchSequences },
     /// Searches `partitions` for the given idempotency key ids, and returns the id that it finds, or `null`. `of` is
@@ -117,7 +120,7 @@ impl PartitionCall {
 
     /// Whether the request modifies a partition's log.
     pub(super) fn is_change(&self) -> bool {
-        matches!(self, Self::Append { .. } | Self::Trim { .. } | Self::EndTransaction { .. })
+        matches!(self, Self::Append { .. } | Self::WriteStream { .. } | Self::Trim { .. } | Self::EndTransaction { .. })
     }
 
     /// The maximum time that the leader takes to process this request.

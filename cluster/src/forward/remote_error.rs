@@ -1,7 +1,9 @@
 //! Encodes the error of a forwarded request, so that the forwarding node can return it to the client.
 
 use serde::{Deserialize, Serialize};
-use tidegate_model::error::{CommitError, Error, KeyError, MemberError, QueueError, RangeReason, TransactionError};
+use tidegate_model::error::{
+    CommitError, Error, KeyError, MemberError, QueueError, RangeReason, StreamError, TransactionError,
+};
 use tidegate_types::{ErrorCode, Offset};
 
 /// An error on the wire. Errors whose fields are visible to clients have their own variants, and all others are
@@ -40,6 +42,7 @@ pub(super) enum RemoteError {
     Commit(CommitError),
     Transaction(TransactionError),
     Key(KeyError),
+    Stream(StreamError),
     Queue(QueueError),
     Other {
         code: String,
@@ -70,6 +73,7 @@ impl From<Error> for RemoteError {
             Error::Commit(error) => Self::Commit(error),
             Error::Transaction(error) => Self::Transaction(error),
             Error::Key(error) => Self::Key(error),
+            Error::Stream(error) => Self::Stream(error),
             Error::Queue(error) => Self::Queue(error),
             other => Self::Other { code: other.code().as_str().to_owned(), detail: other.to_string() },
         }
@@ -96,6 +100,7 @@ impl From<RemoteError> for Error {
             RemoteError::Commit(error) => Self::Commit(error),
             RemoteError::Transaction(error) => Self::Transaction(error),
             RemoteError::Key(error) => Self::Key(error),
+            RemoteError::Stream(error) => Self::Stream(error),
             RemoteError::Queue(error) => Self::Queue(error),
             RemoteError::Other { code, detail } => {
                 let code = ErrorCode::ALL.iter().copied().find(|known| known.as_str() == code);

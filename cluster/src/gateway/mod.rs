@@ -10,6 +10,7 @@ mod queues;
 mod read;
 mod security;
 mod stats;
+mod streams;
 mod topics;
 mod transactions;
 
@@ -70,6 +71,8 @@ pub use self::security::revocation::Revoked;
 pub use self::security::usage::Usage;
 pub use self::stats::overview::{GroupOverview, NodeOverview, TopicOverview};
 pub use self::stats::{PartitionStats, TopicStats};
+pub use self::streams::read::{StreamPage, StreamReader, StreamStart};
+pub use self::streams::{DEFAULT_STREAM_TOPIC, StreamAddress};
 pub use self::transactions::step::{StepError, StepPart, TransactionStep};
 pub use self::transactions::{BegunTransaction, CommittedTransaction, TransactionOptions};
 use crate::broker::Broker;

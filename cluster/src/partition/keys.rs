@@ -11,7 +11,6 @@ use tidegate_storage::keys::{
     KeyIndex, KeyIndexConfig, KeyIndexResources, KeyList, KeyOffsets, KeyRange, KeyWindow, LookupError, ReadableEnds,
 };
 use tidegate_storage::{PartitionLog, ReadMode};
-use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{Codec, Key, Offset, PartitionIndex, StoredBatch};
 use tokio::time::{Instant, timeout_at};
 
@@ -33,7 +32,7 @@ pub(crate) fn key_index_config(topic: &Topic, partition: PartitionIndex) -> Opti
         generation: topic.key_index_generation()?,
         partition,
         partition_count: topic.partition_count(),
-        keeps_history: topic.config.key_index == KeyIndexMode::History,
+        mode: topic.config.key_index,
     })
 }
 
@@ -164,6 +163,7 @@ impl Partition {
         let mut batches = Vec::new();
         let mut searched = 0;
         let mut last_found = None;
+        let mut found_count = 0;
 
         let mut left = offsets.as_slice();
         while !left.is_empty() && batches.len() < read.max_bytes && searched < SEARCHED_BYTES_MAX {
@@ -175,6 +175,7 @@ impl Partition {
             permit.grow(excerpt.batch.len())?;
             batches.extend_from_slice(&excerpt.batch);
             last_found = excerpt.last.or(last_found);
+            found_count += excerpt.count;
             left = &left[count..];
 
             if (searched + bytes) / YIELD_BYTES > searched / YIELD_BYTES {
@@ -191,6 +192,15 @@ impl Partition {
         let last = offsets.last().copied().filter(|last| left.is_empty() && last.next() == key_end);
         if last.is_some() && last != last_found {
             return Err(Box::pin(self.explain_missing(read, key_end, memory)).await);
+        }
+
+        // A history loses records only after its deletion, and a reader must get either all of them or none.
+        if index.config().mode.keeps_history() && found_count < offsets.len() - left.len() {
+            let current = KeyRead { ends: self.offsets().readable_ends(), ..read.clone() };
+            let (_, now) = Box::pin(self.find_key_offsets(&current, memory)).await?;
+            if now.offsets.first() != offsets.first() {
+                return Err(Error::LeaderUnavailable);
+            }
         }
 
         let end = left.first().copied().unwrap_or(next).max(start);

@@ -310,6 +310,7 @@ impl LogTask {
             is_delayed: self.is_delayed,
             is_writable: log.is_writable(),
             now: now.wall,
+            clock: self.context.clock.as_ref(),
             instant,
         };
 

@@ -15,7 +15,7 @@
 //! | [`leader`], [`write_batch`] | what is written next, and when appends are acknowledged |
 //! | [`role`], [`replication`] | leading or following, and copying the leader's log |
 //! | [`markers`] | ending transactions |
-//! | [`keys`] | reads through the key index |
+//! | [`keys`], [`streams`] | reads through the key index; the requests of the Durable Streams protocol |
 //! | [`damage`] | reads that find a damaged replica |
 //! | [`context`], [`limits`] | what the partitions of a node share, and each partition's own limits |
 //! | [`replication::high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
@@ -39,6 +39,7 @@ mod markers;
 mod pending_acks;
 pub(crate) mod replication;
 mod role;
+mod streams;
 mod sync_pacing;
 mod trim;
 mod write_batch;

@@ -13,6 +13,7 @@ use tidegate_storage::{DiskPool, Store};
 use tidegate_types::producer_id::IDEMPOTENCY_KEY_IDS;
 use tidegate_types::time::ManualClock;
 use tidegate_types::topic_config::Durability;
+use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{
     Clock, Encoding, Limits, NodeId, PartitionIndex, ProducerSequence, RecordSetBuilder, Timestamp, TopicId, TopicName,
 };
@@ -172,8 +173,12 @@ async fn a_delayed_leader_waits_for_its_disk_without_a_busy_loop() {
         TopicConfig { durability: Durability::Replicated, flush_interval: Some(Duration::ZERO), ..Default::default() };
     let fixture = Fixture::start_as(&Assignment::sole_leader(LeaderEpoch::ZERO), &config, &Limits::default());
     fixture.append(1).wait(Duration::from_secs(60)).await.unwrap();
-    let index =
-        KeyIndexConfig { generation: 1, partition: PartitionIndex::new(0), partition_count: 1, keeps_history: false };
+    let index = KeyIndexConfig {
+        generation: 1,
+        partition: PartitionIndex::new(0),
+        partition_count: 1,
+        mode: KeyIndexMode::Lookup,
+    };
     let no_memory = KeyIndexResources::new(0, 1, || ());
     fixture.partition.with_log(move |log| log.open_key_index(index, &no_memory).map(drop)).await.unwrap().unwrap();
 

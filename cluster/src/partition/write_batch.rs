@@ -118,7 +118,7 @@ impl WriteBatch {
                 self.finish_shared();
                 self.batches.extend(batches);
             }
-            Payload::Marker(_) => unreachable!("the leader makes the batch of a marker"),
+            Payload::Marker(_) | Payload::Stream(_) => unreachable!("the leader makes their records"),
         }
         Ok(())
     }
@@ -196,6 +196,7 @@ fn bytes_to_share(queue: &VecDeque<Append>, max: usize) -> usize {
     for next in queue {
         match &next.payload {
             Some(Payload::Records { set, producer: None }) if total + set.bytes() <= max => total += set.bytes(),
+            Some(Payload::Stream(stream)) if stream.attempt.id.is_none() => return max.min(total + 4 * next.bytes),
             _ => break,
         }
     }

@@ -11,6 +11,7 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{BatchBuilder, Key, Offset, ProducerSequence, RecordBatch, RecordSet, Timestamp};
 use tokio::sync::oneshot;
 
+use super::streams::StreamAppend;
 use crate::limits::Permits;
 
 /// When a produce request is acknowledged.
@@ -29,7 +30,7 @@ pub enum Acks {
 
 /// The records of one request for one partition. They stay together in the log.
 #[derive(Debug)]
-pub enum Payload {
+pub(crate) enum Payload {
     /// Records that are not in a record batch yet. If they have no producer id, they may share a batch with other
     /// requests' records.
     Records {
@@ -42,6 +43,8 @@ pub enum Payload {
     /// A commit or abort marker. The leader writes a control batch for it only if its transaction is still open in this
     /// partition.
     Marker(Marker),
+    /// A request for a stream. The leader builds its records, because they contain the stream's next state.
+    Stream(Box<StreamAppend>),
 }
 
 impl Payload {
@@ -52,6 +55,7 @@ impl Payload {
             Self::Records { set, producer } => (producer.map(|producer| (producer, count(set.len() as u64))), &[][..]),
             Self::Batches(batches) => (None, batches.as_slice()),
             Self::Marker(_) => (None, &[][..]),
+            Self::Stream(stream) => (stream.attempt.id.map(|id| (id, count(self.offset_count()))), &[][..]),
         };
         records
             .into_iter()
@@ -61,7 +65,7 @@ impl Payload {
     /// The original offset that batches copied from another log must keep; `None` for other payloads.
     pub(crate) fn required_offset(&self) -> Option<Offset> {
         match self {
-            Self::Records { .. } | Self::Marker(_) => None,
+            Self::Records { .. } | Self::Marker(_) | Self::Stream(_) => None,
             Self::Batches(batches) => batches.first().and_then(RecordBatch::kept_offset),
         }
     }
@@ -71,7 +75,7 @@ impl Payload {
         let (set, producer) = match self {
             Self::Records { set, producer } => (set, producer),
             Self::Batches(batches) => return batches,
-            Self::Marker(_) => unreachable!("markers have their own call"),
+            Self::Marker(_) | Self::Stream(_) => unreachable!("markers and streams have their own calls"),
         };
         let mut builder = BatchBuilder::with_capacity(set.bytes());
         builder.push(&set);
@@ -87,6 +91,7 @@ impl Payload {
             Self::Records { set, .. } => set.bytes() + BATCH_HEADER_BYTES,
             Self::Batches(batches) => batches.iter().map(RecordBatch::len).sum(),
             Self::Marker(_) => 0,
+            Self::Stream(stream) => stream.attempt.request.batch_bytes(),
         }
     }
 
@@ -96,6 +101,7 @@ impl Payload {
             Self::Records { set, .. } => set.len() as u64,
             Self::Batches(batches) => batches.iter().map(RecordBatch::offset_count).sum(),
             Self::Marker(_) => 0,
+            Self::Stream(stream) => stream.attempt.request.record_count() as u64,
         }
     }
 }
@@ -250,6 +256,12 @@ impl Append {
             reply,
             redirect: None,
         }
+    }
+
+    /// The keys whose states the leader needs to decide the append.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
+        let stream = if let Some(Payload::Stream(stream)) = &self.payload { Some(stream.keys()) } else { None };
+        self.conditions.keys.iter().map(|condition| &condition.key).chain(stream.into_iter().flatten())
     }
 
     /// Returns the batch that the leader must check against its producer's open transaction. A transactional append has

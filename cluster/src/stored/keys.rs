@@ -63,6 +63,7 @@ pub(crate) struct Excerpt {
     /// Empty if the stored batch has none of the records.
     pub(crate) batch: Vec<u8>,
     pub(crate) last: Option<Offset>,
+    pub(crate) count: usize,
     /// Whether one of the offsets holds a record of another key, which means that the index is wrong.
     pub(crate) has_other_key: bool,
 }
@@ -92,6 +93,7 @@ impl Excerpt {
             excerpt.last = Some(record.offset);
         }
 
+        excerpt.count = copied.len();
         if let Some(base) = base {
             base.put_batch(&mut excerpt.batch, &encoded, copied.into_iter());
         }

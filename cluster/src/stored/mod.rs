@@ -5,6 +5,7 @@ mod disk_reads;
 mod file_ranges;
 pub(crate) mod keys;
 pub(crate) mod read;
+pub(crate) mod streams;
 
 pub use self::disk_reads::start_read;
 pub(crate) use self::disk_reads::{ReadOwner, compute_on};

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{Offset, Timestamp, TopicConfig};
 
 use crate::segment::arrivals::Arrivals;
@@ -44,7 +43,7 @@ impl From<&TopicConfig> for CompactionPolicy {
             tombstones_from: Offset::MAX,
             segment_bytes: config.segment_bytes,
             index_interval_bytes: config.index_interval_bytes,
-            keeps_history: config.key_index == KeyIndexMode::History,
+            keeps_history: config.key_index.keeps_history(),
             key_idle_ms: config.key_idle_ms,
         }
     }

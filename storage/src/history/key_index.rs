@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{Offset, PartitionIndex};
 
 use super::model::ReadRecord;
@@ -59,14 +60,9 @@ impl KeyIndexes {
     pub(super) fn new(seed: u64) -> Self {
         let mut random = SplitMix(seed ^ 3);
         let memory_bytes = random.pick(&[300, 1_500, 1 << 20]);
-        let keeps_history = random.one_in(2);
+        let mode = if random.one_in(2) { KeyIndexMode::History } else { KeyIndexMode::Lookup };
         Self {
-            config: KeyIndexConfig {
-                generation: 1,
-                partition: PartitionIndex::new(0),
-                partition_count: 1,
-                keeps_history,
-            },
+            config: KeyIndexConfig { generation: 1, partition: PartitionIndex::new(0), partition_count: 1, mode },
             memory_bytes,
             resources: KeyIndexResources::new(memory_bytes, 2, || ()),
             tombstone_horizon: random.pick(&[Offset::ZERO, Offset::MAX]),
@@ -153,7 +149,7 @@ impl KeyIndexes {
 
     fn expected_key(&self, key: u8, log: &PartitionLog, found: &[ReadRecord]) -> ExpectedKey {
         let records = Vec::from_iter(found.iter().filter(|record| record.key == Some(key)));
-        let deletion = records.iter().rfind(|record| self.config.keeps_history && record.value.is_none());
+        let deletion = records.iter().rfind(|record| self.config.mode.keeps_history() && record.value.is_none());
         let start = deletion.map_or(log.log_start().get(), |record| record.offset);
         let last = records.last().filter(|last| last.value.is_some());
         let key_end = last.map_or(Offset::ZERO, |last| offset(last.offset + 1));

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{ClusterId, LeaderEpoch, NodeId, TopicId, TopicName, TopicPartition, limits};
 use uuid::Uuid;
 
@@ -24,7 +25,7 @@ use crate::files::leader_epochs::LeaderEpochs;
 use crate::files::partition_metadata::{METADATA, parse_topic_id, partition_of, write_topic_id};
 use crate::io::{Io, Lock, read_small};
 use crate::journal::Journal;
-use crate::keys::{has_history, remove_runs};
+use crate::keys::{history_mode, remove_runs};
 use crate::kv::KvStore;
 
 const NEW: &str = "metadata.new";
@@ -41,8 +42,8 @@ pub struct FoundTopic {
     pub missing: Vec<u32>,
     /// Whether the topic was compacted.
     pub was_compacted: bool,
-    /// Whether the topic had `key.index=history`, as far as the files of its key index show.
-    pub is_history: bool,
+    /// The topic's `key.index` if that was `history` or `streams`, as far as the files of its key index show.
+    pub history: Option<KeyIndexMode>,
 }
 
 /// A locked data directory whose metadata is lost.
@@ -131,10 +132,10 @@ impl LostMetadata {
             let count = partitions.keys().last().map_or(0, |last| last + 1);
             let missing = (0..count).filter(|partition| !partitions.contains_key(partition)).collect();
             let was_compacted = compacted.keys().any(|tp| tp.topic == name);
-            let is_history = partitions.values().any(|(directory, _)| has_history(io.as_ref(), directory));
+            let history = partitions.values().find_map(|(directory, _)| history_mode(io.as_ref(), directory));
             missing_ids
                 .extend(partitions.into_values().filter(|(_, id)| id.is_none()).map(|(directory, _)| (directory, id)));
-            topics.push(FoundTopic { id, name, partitions: count, missing, was_compacted, is_history });
+            topics.push(FoundTopic { id, name, partitions: count, missing, was_compacted, history });
         }
         let cluster_id = identity.cluster_id.unwrap_or_else(|| ClusterId::new(Uuid::new_v4()));
         Ok(Self { io, root: root.to_owned(), identity, cluster_id, topics, last_epoch, missing_ids, _lock: lock })
@@ -204,7 +205,7 @@ impl LostMetadata {
     pub fn finish(self) -> Result<(), Error> {
         self.forget_missing()?;
         // These topics lose their key index, and a later one must not take over its files.
-        for topic in self.topics.iter().filter(|topic| !topic.is_history) {
+        for topic in self.topics.iter().filter(|topic| topic.history.is_none()) {
             for partition in (0..topic.partitions).filter(|partition| !topic.missing.contains(partition)) {
                 remove_runs(self.io.as_ref(), &self.root.join(format!("{}-{partition}", topic.name)))?;
             }

@@ -79,7 +79,7 @@ impl KeyIndex {
                         continue;
                     }
                     kept.push(entry.with_transaction(false));
-                    if self.config.keeps_history && entry.is_tombstone() {
+                    if self.config.mode.keeps_history() && entry.is_tombstone() {
                         break;
                     }
                 }
@@ -100,7 +100,7 @@ impl KeyIndex {
     pub(super) fn footer(&self, offsets: Range<Offset>, misplaced_end: Offset, removed: RemovedRecords) -> Footer {
         Footer {
             generation: self.config.generation,
-            keeps_history: self.config.keeps_history,
+            mode: self.config.mode,
             last_epoch: self.log.epoch_at(offsets.end.saturating_sub(1)),
             offsets,
             misplaced_end,

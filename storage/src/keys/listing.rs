@@ -70,7 +70,9 @@ impl KeyIndex {
     /// # Errors
     /// [`LookupError`].
     pub fn list(&self, range: &KeyRange, ends: ReadableEnds) -> Result<KeyList, LookupError> {
-        self.query(ends, ReadMode::Blocking, |snapshot| list(snapshot, range))
+        let mut page = self.query(ends, ReadMode::Blocking, |snapshot| list(snapshot, range))?;
+        page.keys.retain(|listed| self.config.stream_of_producer(listed.key.as_bytes()).is_none());
+        Ok(page)
     }
 }
 

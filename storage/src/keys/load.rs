@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 use tidegate_types::Offset;
+use tidegate_types::topic_config::KeyIndexMode;
 
 use super::memtable::Memtable;
 use super::resources::KeyIndexResources;
@@ -52,13 +53,14 @@ pub(crate) fn remove_runs(io: &dyn Io, directory: &Path) -> Result<(), Error> {
     remove_files(io, directory, &index_files(io, directory)?)
 }
 
-/// Whether a log has a readable run that was written with `key.index=history`. A history that was compacted has one.
-pub(crate) fn has_history(io: &dyn Io, directory: &Path) -> bool {
+/// The `key.index` of a log that keeps histories, if it has a readable run. A history that was compacted has one.
+pub(crate) fn history_mode(io: &dyn Io, directory: &Path) -> Option<KeyIndexMode> {
     let footer = |run: &IndexFile| {
         let file = io.open(&run.path).ok()?;
         Footer::read(file.as_ref(), file.len().ok()?, &run.path).ok()
     };
-    index_files(io, directory).unwrap_or_default().iter().filter_map(footer).any(|footer| footer.keeps_history)
+    let runs = index_files(io, directory).unwrap_or_default();
+    runs.iter().filter_map(footer).map(|footer| footer.mode).find(|mode| mode.keeps_history())
 }
 
 fn remove_files(io: &dyn Io, directory: &Path, files: &[IndexFile]) -> Result<(), Error> {

@@ -101,19 +101,33 @@ impl Merge {
             kept.map(|run| run.seek(&[], Offset::ZERO, ReadMode::Blocking)).collect::<Result<Vec<_>, _>>()?;
 
         let mut key = Vec::new();
+        // A deleted stream's name, and the offset of its tombstone. The keys of its producers come next.
+        let mut deleted = (Vec::new(), Offset::ZERO);
         while next_key(&cursors, &mut key) {
             if stop.load(Ordering::Relaxed) || self.index.is_closed() {
                 return Err(LookupError::NotReady);
             }
-            self.write_key(&key, &mut cursors, writer)?;
+            if let Some(stream) = self.index.config.stream_of_producer(&key) {
+                let start = if stream == deleted.0 { deleted.1 } else { Offset::ZERO };
+                write_producer(&key, start, &mut cursors, writer)?;
+            } else if let Some(tombstone) = self.write_key(&key, &mut cursors, writer)? {
+                deleted.0.clone_from(&key);
+                deleted.1 = tombstone;
+            }
         }
         Ok(())
     }
 
-    /// Writes the entries of one key that are still needed, and moves all cursors past the key.
-    fn write_key(&self, key: &[u8], cursors: &mut [Cursor<'_>], writer: &mut RunWriter<'_>) -> Result<(), LookupError> {
+    /// Writes the entries of one key that are still needed, and moves all cursors past the key. Returns the offset of
+    /// the key's last tombstone.
+    fn write_key(
+        &self,
+        key: &[u8],
+        cursors: &mut [Cursor<'_>],
+        writer: &mut RunWriter<'_>,
+    ) -> Result<Option<Offset>, LookupError> {
         let RemovedRecords { log_start, compacted_end, tombstone_horizon } = self.removed;
-        let keeps_history = self.index.config.keeps_history;
+        let keeps_history = self.index.config.mode.keeps_history();
         // In a history, a tombstone is always the key's first entry in its run.
         let is_deletion = |cursor: &Cursor<'_>| cursor.item_of(key).is_some_and(|item| item.first.is_tombstone());
         let deleted = if keeps_history { cursors.iter().rposition(is_deletion).unwrap_or(0) } else { 0 };
@@ -124,9 +138,11 @@ impl Merge {
         };
 
         let mut previous = None;
+        let mut tombstone = None;
         for (place, cursor) in cursors.iter_mut().enumerate() {
             while let Some(item) = cursor.item_of(key) {
                 for entry in item.entries().filter(|_| place >= deleted) {
+                    tombstone = entry.is_tombstone().then(|| entry.offset()).or(tombstone);
                     // Compaction has removed a record if the key's next record is compacted too.
                     let supersedes = !keeps_history && entry.offset() < compacted_end;
                     previous.replace(entry).filter(|_| !supersedes).map_or(Ok(()), &mut write)?;
@@ -136,8 +152,24 @@ impl Merge {
         }
         previous.map_or(Ok(()), &mut write)?;
         writer.end_key();
-        Ok(())
+        Ok(tombstone)
     }
+}
+
+/// Writes the last entry of a stream's producer, unless it is below `start`, and moves all cursors past the key.
+fn write_producer(
+    key: &[u8],
+    start: Offset,
+    cursors: &mut [Cursor<'_>],
+    writer: &mut RunWriter<'_>,
+) -> Result<(), LookupError> {
+    let mut last = None;
+    for cursor in cursors {
+        last = cursor.skip_key(key)?.or(last);
+    }
+    last.filter(|last| last.offset() >= start).map_or(Ok(()), |last| writer.push(key, last))?;
+    writer.end_key();
+    Ok(())
 }
 
 impl Drop for Merge {

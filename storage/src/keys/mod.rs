@@ -15,6 +15,9 @@
 //! Entries hold offsets and not file positions, so they stay valid when compaction rewrites a segment. Compaction must
 //! stay below [`KeyIndex::flushed_end`], because the index could otherwise keep a value and never see its tombstone.
 //!
+//! In a topic with streams, the last record of a producer's write has a second entry, under a key that is made of the
+//! stream's name and the producer's id. Only [`KeyIndex::state`] finds such keys.
+//!
 //! | file | subject |
 //! |---|---|
 //! | `query`, `listing` | a key's offsets and its end; keys in sorted order |
@@ -45,13 +48,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 use tidegate_types::batch::Records;
+use tidegate_types::record::stream;
+use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{
-    BatchError, BatchHeader, Key, Offset, PartitionIndex, SequencedBatch, StoredBatches, partitioner,
+    BatchError, BatchHeader, Key, Offset, PartitionIndex, Record, SequencedBatch, StoredBatches, partitioner,
 };
 
 use self::entry::Entry;
 pub use self::listing::{KeyList, KeyRange, ListedKey};
-pub(crate) use self::load::{has_history, remove_runs};
+pub(crate) use self::load::{history_mode, remove_runs};
 use self::memtable::Memtable;
 pub use self::merge::Merge;
 pub use self::query::{KeyOffsets, KeyState, KeyWindow};
@@ -77,8 +82,14 @@ pub struct KeyIndexConfig {
     pub generation: u32,
     pub partition: PartitionIndex,
     pub partition_count: u32,
-    /// Whether a tombstone hides the key's earlier records (`key.index=history`).
-    pub keeps_history: bool,
+    pub mode: KeyIndexMode,
+}
+
+impl KeyIndexConfig {
+    /// If `key` stands for a stream's producer and not for records, returns the stream's name.
+    fn stream_of_producer(self, key: &[u8]) -> Option<&[u8]> {
+        (self.mode == KeyIndexMode::Streams).then(|| stream::stream_of_producer(key)).flatten()
+    }
 }
 
 /// The parts of an index, each covering the offsets after the one before.
@@ -130,6 +141,11 @@ pub struct KeyIndex {
 impl KeyIndex {
     pub fn config(&self) -> KeyIndexConfig {
         self.config
+    }
+
+    /// The log that the index belongs to.
+    pub fn log(&self) -> &LogReader {
+        &self.log
     }
 
     /// The offset up to which the log is indexed.
@@ -272,7 +288,7 @@ impl KeyIndex {
             for record in records.by_ref().take(RECORDS_PER_CHECK) {
                 let record = record?;
                 let entry = Entry::new(record.offset, record.value.is_none());
-                self.add_record(&mut table, record.key, entry.with_transaction(header.is_transactional()));
+                self.add_record(&mut table, &record, entry.with_transaction(header.is_transactional()));
             }
 
             if records.peek().is_none() {
@@ -288,17 +304,24 @@ impl KeyIndex {
 
     /// Adds one record. A record without a valid key is left out: no query can ask for it, and it can exist only if it
     /// is older than the index.
-    fn add_record(&self, table: &mut Memtable, key: Option<&[u8]>, entry: Entry) {
+    fn add_record(&self, table: &mut Memtable, record: &Record<'_>, entry: Entry) {
         if entry.offset() < table.offsets.end {
             return;
         }
         table.offsets.end = entry.offset().next();
 
-        let Some(key) = key.filter(|key| Key::is_valid(key)) else { return };
-        if partitioner::partition_for_key(key, self.config.partition_count) == self.config.partition {
-            table.push(key, entry);
-        } else {
+        let Some(key) = record.key.filter(|key| Key::is_valid(key)) else { return };
+        if partitioner::partition_for_key(key, self.config.partition_count) != self.config.partition {
             table.misplaced_end = table.offsets.end;
+            return;
+        }
+
+        table.push(key, entry);
+        if self.config.mode == KeyIndexMode::Streams
+            && let Some(id) = stream::header_value(record, stream::PRODUCER_HEADER)
+            && let Some(producer) = stream::producer_key(key, id)
+        {
+            table.push(producer.as_bytes(), entry);
         }
     }
 }

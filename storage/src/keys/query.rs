@@ -57,6 +57,8 @@ impl KeyIndex {
         ends: ReadableEnds,
         mode: ReadMode,
     ) -> Result<KeyOffsets, LookupError> {
+        // No record has a producer's key, or the empty key.
+        let key = if self.config.stream_of_producer(key).is_some() { &[] } else { key };
         self.query(ends, mode, |snapshot| {
             let readable_end = snapshot.readable_end(key);
             let key_end = snapshot.last_entry(key, readable_end)?.map_or(Offset::ZERO, Entry::key_end);
@@ -87,7 +89,7 @@ impl KeyIndex {
     }
 
     fn hides_earlier(&self, entry: Entry) -> bool {
-        self.config.keeps_history && entry.is_tombstone()
+        self.config.mode.keeps_history() && entry.is_tombstone()
     }
 
     fn last_offsets(

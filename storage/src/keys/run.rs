@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{LeaderEpoch, Offset};
 
 use super::entry::Entry;
@@ -18,6 +19,8 @@ use crate::io::{File, Io, read_exact_at};
 use crate::reader::ReadMode;
 
 const FORMAT_VERSION: u64 = 1;
+/// A footer stores the index of its mode in this list.
+const MODES: [KeyIndexMode; 3] = [KeyIndexMode::Lookup, KeyIndexMode::History, KeyIndexMode::Streams];
 const FOOTER_FIELDS: usize = 13;
 const FOOTER_BYTES: usize = 8 * FOOTER_FIELDS + 4;
 pub(super) const PAGE_BYTES_MAX: u64 = 64 << 10;
@@ -53,7 +56,7 @@ pub struct RemovedRecords {
 pub(super) struct Footer {
     /// See [`KeyIndexConfig::generation`](super::KeyIndexConfig::generation).
     pub(super) generation: u32,
-    pub(super) keeps_history: bool,
+    pub(super) mode: KeyIndexMode,
     pub(super) offsets: Range<Offset>,
     /// The leader epoch of the last offset. Two logs that agree in this have the same records up to that offset.
     pub(super) last_epoch: Option<LeaderEpoch>,
@@ -72,7 +75,7 @@ impl Footer {
         let fields: [u64; FOOTER_FIELDS] = [
             FORMAT_VERSION,
             self.generation.into(),
-            self.keeps_history.into(),
+            MODES.iter().position(|mode| *mode == self.mode).unwrap_or_default() as u64,
             self.offsets.start.get(),
             self.offsets.end.get(),
             self.last_epoch.map_or(u64::MAX, |epoch| epoch.get().unsigned_abs().into()),
@@ -112,7 +115,7 @@ impl Footer {
 
         Some(Self {
             generation: fields.next()?.try_into().ok()?,
-            keeps_history: fields.next()? != 0,
+            mode: *MODES.get(usize::try_from(fields.next()?).ok()?)?,
             offsets: Offset::new(fields.next()?)?..Offset::new(fields.next()?)?,
             last_epoch: fields.next()?.try_into().ok().map(LeaderEpoch::new),
             misplaced_end: Offset::new(fields.next()?)?,

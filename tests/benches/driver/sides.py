@@ -221,3 +221,18 @@ class Redis(Side):
         self.launch([program, *flags.split(), "--save", ""])
         self.pids = [self.children[0].pid]
         self.wait_until(lambda: "Ready to accept" in self.log.read_text())
+
+
+class StreamServer(Side):
+    """The server of the crate `durable-streams`, which syncs a write-ahead log before each response by default."""
+
+    VERSION = "0.1.5"
+
+    def __init__(self, stack, port):
+        program = shutil.which("durable-streams-server")
+        program = program or sys.exit(f"install the peer with `cargo install --locked durable-streams@{self.VERSION}`")
+        super().__init__(stack, f"durable-streams {self.VERSION}", 1, [port])
+        self.port = port
+        self.launch([program, "--host", "127.0.0.1", "--port", port, "--data-dir", "data"])
+        self.pids = [self.children[0].pid]
+        self.wait_until(lambda: is_listening(port))

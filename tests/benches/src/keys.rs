@@ -33,6 +33,12 @@ enum Form {
     Nats,
     /// One `XADD` with the stream's next id, which fails if another writer has used that id.
     Redis,
+    /// The creation of an empty stream, in the Durable Streams protocol.
+    StreamCreation,
+    /// One append to a stream.
+    StreamAppend,
+    /// One read of a stream from its beginning, which must return all of its `batch_records` values.
+    StreamRead,
 }
 
 #[derive(Debug, Deserialize)]
@@ -68,9 +74,9 @@ struct Writer {
 pub(crate) async fn run(json: &str) -> anyhow::Result<()> {
     let round: Round = serde_json::from_str(json).context("key-round JSON")?;
     let protocol = match round.form {
-        Form::Record | Form::Batch | Form::Conditional => Protocol::Http,
         Form::Nats => Protocol::Nats,
         Form::Redis => Protocol::Redis,
+        _ => Protocol::Http,
     };
     let mut connections = Vec::new();
     for _ in 0..round.connections {
@@ -110,16 +116,17 @@ impl Writer {
             }
 
             let Some(number) = self.next_key() else { break };
+            if matches!(round.form, Form::StreamCreation | Form::StreamAppend | Form::StreamRead) {
+                self.call_stream(&mut connection, number).await?;
+                acknowledged += 1;
+                continue;
+            }
+
             let slot = acknowledged % OWN_KEYS;
             let own = round.first + index * OWN_KEYS + slot;
             let key = key_name(if matches!(round.form, Form::Record) { number } else { own });
             let version = versions[slot];
             versions[slot] = match round.form {
-                Form::Record | Form::Batch => {
-                    let body = format!(r#"{{"records":[{{"key":"{key}","text":"{value}"}}]}}"#);
-                    connection.call(&self.post("records", JSON, body.as_bytes())).await?;
-                    0
-                }
                 Form::Conditional => {
                     let body =
                         format!(r#"{{"records":[{{"key":"{key}","text":"{value}","expected_key_end":{version}}}]}}"#);
@@ -139,10 +146,30 @@ impl Writer {
                     connection.call(format!("*5\r\n{request}").as_bytes()).await?;
                     version + 1
                 }
+                _ => {
+                    let body = format!(r#"{{"records":[{{"key":"{key}","text":"{value}"}}]}}"#);
+                    connection.call(&self.post("records", JSON, body.as_bytes())).await?;
+                    0
+                }
             };
             acknowledged += 1;
         }
         Ok(acknowledged)
+    }
+
+    async fn call_stream(&self, connection: &mut Connection, number: usize) -> anyhow::Result<()> {
+        let (method, body, returned_bytes) = match self.round.form {
+            Form::StreamCreation => ("PUT", "", 0),
+            Form::StreamAppend => ("POST", self.value.as_str(), 0),
+            _ => ("GET", "", self.round.batch_records * self.value.len()),
+        };
+        let target = format!("/v1/stream/{}-{}", self.round.topic, key_name(number));
+        let headers = format!("Host: localhost\r\nContent-Type: text/plain\r\nContent-Length: {}", body.len());
+        let request = format!("{method} {target} HTTP/1.1\r\n{headers}\r\n\r\n{body}");
+
+        let response = connection.call(request.as_bytes()).await?;
+        anyhow::ensure!(response.len() > returned_bytes, "{target} has only {} bytes", response.len());
+        Ok(())
     }
 
     /// The number of the next record's key; `None` after the last record.

@@ -265,6 +265,9 @@ impl Connection {
 fn http_head(bytes: &[u8]) -> anyhow::Result<Option<Head>> {
     let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") else { return Ok(None) };
     let is_good = bytes.get(9) == Some(&b'2');
+    if bytes.get(9..12) == Some(b"204") {
+        return Ok(Some(Head { is_good, total_bytes: end + 4 }));
+    }
     const NAME: &[u8] = b"content-length:";
     let mut lines = bytes[..end].split(|byte| *byte == b'\n');
     let line = lines.find(|line| line.get(..NAME.len()).is_some_and(|name| name.eq_ignore_ascii_case(NAME)));

@@ -14,7 +14,7 @@
 //! | [`live`] | `make bench WHAT=fan-out` |
 //! | [`controller`] | `make bench WHAT=controller` |
 //! | [`queues`] | the workers of `make bench WHAT=queues` |
-//! | [`keys`] | the writers of `make bench WHAT=keys` |
+//! | [`keys`] | the writers of `make bench WHAT=keys` and `WHAT=streams` |
 
 #![expect(clippy::print_stdout, reason = "it prints figures")]
 

@@ -1,6 +1,7 @@
 //! Backup and restore of topics that have a key index.
 
 use tidegate_client::{Client, Fetch, ListedKey, NewRecord, ProduceOptions, Record};
+use tidegate_tests::guarded::Caller;
 use tidegate_tests::process::Process;
 
 use super::{make, run_successfully};
@@ -61,4 +62,32 @@ async fn restored_keys_equal_the_originals() {
         assert_eq!(restored.describe_topic(topic).await.unwrap().key_index(), topic);
     }
     assert_eq!(restored.describe_topic("history").await.unwrap().config["key.idle.ms"].value, "3600000");
+}
+
+/// A restored stream keeps its offsets and its producers. An offset that is newer than the backup is refused, even after
+/// another message has taken its place.
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_streams_keep_their_offsets() {
+    use crate::streams::{must, produce, read};
+
+    let folder = tempfile::tempdir().unwrap();
+    let backup = folder.path().join("backup");
+    let path = backup.to_str().unwrap();
+    let (node, _) = start(&folder.path().join("one")).await;
+    let caller = &Caller::anonymous(node.address());
+    let saved = must(caller, "PUT", "s", &[], "a");
+    must(caller, "PUT", "deleted", &[], "a");
+    run_successfully(&node.url(), &["create", path]);
+    assert_eq!(produce(caller, "s", "p", 0, "b").status, 200);
+    must(caller, "DELETE", "deleted", &[], "");
+    run_successfully(&node.url(), &["create", path]);
+    let lost = must(caller, "POST", "s", &[], "c");
+
+    let (other, _) = start(&folder.path().join("two")).await;
+    run_successfully(&other.url(), &["restore", path]);
+    let caller = &Caller::anonymous(other.address());
+    assert_eq!([0, 1, 2].map(|seq| produce(caller, "s", "p", seq, "c").status), [204, 200, 200]);
+    assert_eq!(read(caller, &format!("s?offset={saved}")), "bcc");
+    assert_eq!(read(caller, &format!("s?offset={lost}")), "410 stream-offset-gone");
+    assert_eq!(read(caller, "deleted"), "404 stream-not-found");
 }

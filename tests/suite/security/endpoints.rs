@@ -29,7 +29,7 @@ const FOR_EVERY_USER: &str = "getLimits listNodes getNode listTopics listTopicSt
                               listQueues listTransactions getTransaction commitTransaction abortTransaction";
 /// Operations that cannot succeed on a lone node, or on a topic without a key index. Their problem comes after the
 /// check of the permission.
-const REFUSED_LATER: [&str; 8] = [
+const REFUSED_LATER: [&str; 12] = [
     "addNode",
     "removeNode",
     "replaceNode",
@@ -38,7 +38,13 @@ const REFUSED_LATER: [&str; 8] = [
     "fetchKeyRecords",
     "listKeys",
     "deleteKey",
+    "createTopicStream",
+    "appendToTopicStream",
+    "readTopicStream",
+    "deleteTopicStream",
 ];
+/// The operations on the topic `streams`, which their paths do not name.
+const IN_STREAMS: [&str; 4] = ["createStream", "appendToStream", "readStream", "deleteStream"];
 const PUSHES: &str = "--set=push.allowed.networks=127.0.0.1/32";
 pub(super) const BATCH: &[u8] = include_bytes!("../../fixtures/produce-frames/java_4.4.0_plain.batches");
 
@@ -73,6 +79,7 @@ impl Table {
     /// Two new users. The first has every permission but `access`, and the second no other.
     fn users(&self, id: &str, access: &str, group: &str) -> (Caller, Caller) {
         let permission = match access.split_once(' ') {
+            Some((operation, "topic")) if IN_STREAMS.contains(&id) => format!("{operation} topic streams"),
             Some((operation, "topic")) => format!("{operation} topic {TOPIC}"),
             Some((operation, "group")) => format!("{operation} group {group}"),
             _ => access.replace("administrator", "alter cluster"),
@@ -108,6 +115,10 @@ impl Table {
         admin.call("POST", &format!("/v1/topics/{TOPIC}/restore/finish"), &json!({"history": NO_HISTORY})).unwrap();
         create(admin, TOPIC);
         admin.must("PUT", "/v1/security/users/alice", &json!({})).unwrap();
+        if IN_STREAMS.contains(&id) {
+            let stream = Request::new("PUT", "/v1/stream/p").header("content-type", "application/octet-stream");
+            assert!(admin.send(stream).unwrap().status < 300);
+        }
         if id == "createTopic" {
             admin.must("DELETE", &format!("/v1/topics/{TOPIC}"), &NULL).unwrap();
         }

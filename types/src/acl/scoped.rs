@@ -59,7 +59,9 @@ const HTTP: &[(ScopeRule, &str)] = &[
          getQuorum planUpgrade planReassignment listReassignments getReassignment listUsers getUser \
          listFailedLogins listAcls checkAcl listQuotas listUsage listProducerNames getClusterConfig \
          alterClusterConfig addNode removeNode replaceNode drainNode undrainNode finalizeUpgrade electLeaders \
-         createReassignment cancelReassignment fetchKeyValue fetchKeyRecords listKeys deleteKey",
+         createReassignment cancelReassignment fetchKeyValue fetchKeyRecords listKeys deleteKey \
+         createStream appendToStream readStream deleteStream \
+         createTopicStream appendToTopicStream readTopicStream deleteTopicStream",
     ),
     (
         ScopeRule::Refused,

@@ -3,6 +3,7 @@
 pub mod key;
 pub mod schedule;
 pub mod set;
+pub mod stream;
 
 use crate::offset::Offset;
 use crate::time::Timestamp;

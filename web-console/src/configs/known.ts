@@ -15,7 +15,7 @@ export const CONFIGS: Record<string, [help: Message, choices?: string[]]> = {
     'Whether records can be read by key. "history" keeps all records of a key, and can only be chosen when the topic is created.',
     ['none', 'lookup'],
   ],
-  'key.idle.ms': ['With key.index=history, how long a key is kept after its last record. -1 means forever.'],
+  'key.idle.ms': ['With key.index=history or streams, how long an unused key is kept. -1 means forever.'],
   durability: ['When a record counts as written: synced to disk, or held by all in-sync replicas.', ['fsync', 'replicated']],
   'num.partitions': ['The default number of partitions for a new topic.'],
   'auto.create.topics.enable': ['Whether a missing topic is created when a Kafka client requests it.', ['false', 'true']],

@@ -4,7 +4,7 @@ import { Badge, Button, Group, Text, Title } from '@mantine/core';
 import { Link } from '@tanstack/react-router';
 import { Pause, Play, Repeat, Trash2 } from 'lucide-react';
 import { useState } from 'react';
-import { call, deleteKey, useChange } from '../api';
+import { call, deleteKey, deleteTopicStream, useChange } from '../api';
 import { t } from '../lib/text';
 import { useDialog, useQueryState } from '../lib/url';
 import { ColumnChoice } from '../records/columns';
@@ -12,7 +12,7 @@ import { idOf } from '../records/record';
 import { RecordDrawer } from '../records/RecordDrawer';
 import { RecordList } from '../records/RecordList';
 import { ReplayDialog } from '../records/ReplayDialog';
-import { keyIndexOf, useTopic } from '../topics/topic';
+import { keepsHistory, keyIndexOf, useTopic } from '../topics/topic';
 import { Dialog, notify } from '../ui/Dialog';
 import { Empty } from '../ui/Failure';
 import { ROWS_MAX, useHistory } from './history';
@@ -88,7 +88,10 @@ function DeleteKeyDialog({ name, onDeleted }: { name: KeyName; onDeleted: () => 
   const topic = useTopic();
   const { close } = useDialog();
   const change = useChange(
-    () => call(deleteKey({ path: { topic: topic.name, key: encodeKey(name) }, query: { key_encoding: 'base64url' } })),
+    async () => {
+      if (keyIndexOf(topic) === 'streams') await call(deleteTopicStream({ path: { topic: topic.name, name: name.key ?? '' } }));
+      else await call(deleteKey({ path: { topic: topic.name, key: encodeKey(name) }, query: { key_encoding: 'base64url' } }));
+    },
     () => (notify(t('The key was deleted.')), close(), onDeleted()),
   );
   const isEasyToType = /^[!-~]{1,40}$/.test(name.key ?? '');
@@ -96,7 +99,7 @@ function DeleteKeyDialog({ name, onDeleted }: { name: KeyName; onDeleted: () => 
     <Dialog title={t('Delete the key')} action={t('Delete')} change={change} confirm={isEasyToType ? name.key : 'delete'}>
       <KeyText name={name} />
       <Text size="sm">
-        {keyIndexOf(topic) === 'history'
+        {keepsHistory(topic)
           ? t('This deletes all records of the key. It cannot be undone.')
           : t('This writes a tombstone. The earlier records of the key remain until retention or compaction removes them.')}
       </Text>

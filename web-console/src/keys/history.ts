@@ -5,7 +5,7 @@ import { useState } from 'react';
 import { call, fetchKeyRecords, ONCE, pollMs, queries, type TopicDetail } from '../api';
 import { parseWithRecords } from '../lib/json';
 import type { Row } from '../records/record';
-import { keyIndexOf } from '../topics/topic';
+import { keepsHistory } from '../topics/topic';
 
 const FIRST_ROWS = 200;
 /** The largest `tail` that the node accepts. */
@@ -24,8 +24,8 @@ async function load(topic: TopicDetail, key: string, count: number, signal: Abor
     const query = { ...start, max_records: count, key_encoding: 'base64url' } as const;
     const page = await call(fetchKeyRecords({ path: { topic: topic.name, key }, query, parse: parseWithRecords, signal }));
     rows = (page.records as Row[]).toReversed().concat(rows).slice(0, count);
-    // With `key.index=history`, a tombstone deletes the records before it.
-    const tombstone = keyIndexOf(topic) === 'history' ? rows.findIndex((row) => row.tombstone) : -1;
+    // In a history or a stream, a tombstone deletes the records before it.
+    const tombstone = keepsHistory(topic) ? rows.findIndex((row) => row.tombstone) : -1;
     if (tombstone >= 0) rows = rows.slice(0, tombstone + 1);
 
     if (page.caught_up || page.records.length === 0) return { rows, next_offset: page.next_offset, key_end: page.key_end };

@@ -23,10 +23,11 @@ export const keys = {
   'Key index': '键索引',
   'Lookup: read records by key': 'Lookup：按键读取记录',
   'History: also keep all records of a key until it is deleted': 'History：并保留每个键的所有记录，直到该键被删除',
+  'Streams: each key is a stream of the Durable Streams protocol': 'Streams：每个键都是 Durable Streams 协议的一个流',
   'Every record needs a key, and partitions cannot be added later.': '每条记录都必须有键，且之后不能增加分区。',
   'Delete idle keys after': '空闲键的过期时间',
   'Whether records can be read by key. "history" keeps all records of a key, and can only be chosen when the topic is created.':
     '是否可以按键读取记录。“history”会保留每个键的所有记录，且只能在创建主题时选择。',
-  'With key.index=history, how long a key is kept after its last record. -1 means forever.':
-    'key.index=history 时，键在最后一条记录之后保留多久。-1 表示永久保留。',
+  'With key.index=history or streams, how long an unused key is kept. -1 means forever.':
+    'key.index 为 history 或 streams 时，不再使用的键保留多久。-1 表示永久保留。',
 };

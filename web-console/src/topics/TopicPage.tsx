@@ -14,7 +14,7 @@ import { WaitsAlert } from '../transactions/Waits';
 import { Loaded } from '../ui/Failure';
 import { Page } from '../ui/Page';
 import { CreateDialog, DeleteDialog, PartitionsDialog } from './dialogs';
-import { hasMarkers, keyIndexOf, offsetCount, sizeBytes, TopicContext } from './topic';
+import { hasMarkers, keepsHistory, keyIndexOf, offsetCount, sizeBytes, TopicContext } from './topic';
 import { TopicState } from './TopicState';
 import { TrimDialog } from './TrimDialog';
 
@@ -38,7 +38,7 @@ export function TopicPage() {
             {t('Add partitions')}
           </Menu.Item>
           <Menu.Divider />
-          <Menu.Item c="var(--bad)" disabled={keyIndexOf(query.data) === 'history'} onClick={() => dialog.open('trim')}>
+          <Menu.Item c="var(--bad)" disabled={keepsHistory(query.data)} onClick={() => dialog.open('trim')}>
             {t('Trim the topic')}
           </Menu.Item>
           <Menu.Item c="var(--bad)" onClick={() => dialog.open('delete')}>
@@ -46,7 +46,7 @@ export function TopicPage() {
           </Menu.Item>
         </Menu.Dropdown>
       </Menu>
-      <Button leftSection={<Send />} onClick={() => dialog.open('produce')}>
+      <Button leftSection={<Send />} disabled={keyIndexOf(query.data) === 'streams'} onClick={() => dialog.open('produce')}>
         {t('Produce a record')}
       </Button>
     </>

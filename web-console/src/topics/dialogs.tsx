@@ -39,7 +39,7 @@ export function CreateDialog({ original }: { original?: TopicDetail }) {
     .filter((line) => line.trim())
     .map((line) => line.split(/=(.*)/).map((part) => part.trim()));
   // A history topic has no cleanup policy and no retention. Its keys expire as a whole.
-  const isHistory = form.index === 'history';
+  const isHistory = form.index === 'history' || form.index === 'streams';
   const cleanup = isHistory
     ? [['key.idle.ms', form.retention || '-1']]
     : [
@@ -107,6 +107,7 @@ export function CreateDialog({ original }: { original?: TopicDetail }) {
           { value: '', label: t('None') },
           { value: 'lookup', label: t('Lookup: read records by key') },
           { value: 'history', label: t('History: also keep all records of a key until it is deleted') },
+          { value: 'streams', label: t('Streams: each key is a stream of the Durable Streams protocol') },
         ]}
         {...field('index')}
       />

@@ -19,3 +19,6 @@ export const hasMarkers = (topic: TopicDetail) => topic.partitions.some((it) => 
 export const hasUnknownEnd = (topic: TopicDetail) => topic.partitions.some((it) => it.latest_offset === undefined);
 
 export const sizeBytes = (topic: TopicDetail) => topic.partitions.reduce((sum, it) => sum + (it.size_bytes ?? 0), 0);
+
+/** Whether a record stays until its key is deleted, and a tombstone deletes the key's earlier records. */
+export const keepsHistory = (topic: TopicDetail) => ['history', 'streams'].includes(keyIndexOf(topic));

@@ -135,8 +135,9 @@ fn declare_headers(operation: &mut Operation) {
         operation.parameters.iter().flatten().any(|it| matches!(it, RefOr::T(parameter) if parameter.name == name))
     };
     // On a queue receive, the idempotency key only identifies the lease to return again.
-    let is_receive = operation.tags.iter().flatten().any(|tag| tag == "queues");
-    let caused = RESPONSE_HEADERS.iter().filter(|(name, _)| has(name) && !is_receive);
+    // The producers of streams have their own response headers.
+    let is_exempt = operation.tags.iter().flatten().any(|tag| tag == "queues" || tag == "streams");
+    let caused = RESPONSE_HEADERS.iter().filter(|(name, _)| has(name) && !is_exempt);
     let headers: Vec<_> = caused.flat_map(|(_, headers)| *headers).collect();
     if let Some(RefOr::T(answer)) = operation.responses.responses.get_mut("200") {
         for (name, kind, description) in headers {

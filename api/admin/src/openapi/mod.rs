@@ -21,6 +21,7 @@ use utoipa_axum::router::OpenApiRouter;
     tags(
         (name = "records", description = "Produce and fetch records"),
         (name = "keys", description = "Read, list and delete the keys of a topic that has a key index"),
+        (name = "streams", description = "The Durable Streams protocol: one resumable stream for each answer, run or document"),
         (name = "topics", description = "Create, change, list and delete topics"),
         (name = "groups", description = "Consumer groups: clients share the partitions of topics, and the group stores their offsets"),
         (name = "queues", description = "Queues: each record goes to one of many workers, with retries, delays and dead letters"),

@@ -20,7 +20,7 @@ use tidegate_types::{ErrorCode, Offset, StoredBatch};
 
 use super::folder::{Folder, Writer};
 use super::history;
-use super::manifest::{Backup, PartitionBackup, TopicBackup, ignores_default, partition_name};
+use super::manifest::{Backup, PartitionBackup, TopicBackup, ignores_default, keeps_history, partition_name};
 use super::retry::RetryLimit;
 
 /// The size at which a backup file is closed and the next is started. After an interrupted backup, at most this many
@@ -64,10 +64,10 @@ struct SourcePartition<'t> {
 }
 
 /// Whether a topic must be copied in full instead of incrementally, because compaction is enabled for the topic, or was
-/// enabled at the previous backup run. A topic with `key.index=history` counts as compacted.
+/// enabled at the previous backup run. A topic with `key.index=history` or `streams` counts as compacted.
 fn is_full_copy(topic: &TopicDescription, before: Option<&TopicBackup>) -> bool {
     topic.config.get("cleanup.policy").is_some_and(|policy| policy.value.contains("compact"))
-        || topic.key_index() == "history"
+        || keeps_history(topic.key_index())
         || before.is_some_and(TopicBackup::is_compacted)
 }
 

@@ -132,14 +132,19 @@ impl TopicBackup {
     /// Whether the cleaner removes records from the middle of the topic's log.
     pub(super) fn is_compacted(&self) -> bool {
         self.config.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
-            || self.config.get(KEY_INDEX).is_some_and(|index| index == "history")
+            || self.config.get(KEY_INDEX).is_some_and(|index| keeps_history(index))
     }
 }
 
+/// Whether a topic with this `key.index` keeps each record until its key is deleted.
+pub(super) fn keeps_history(key_index: &str) -> bool {
+    matches!(key_index, "history" | "streams")
+}
+
 /// Whether `topic` ignores the cluster's default for the config `name`, and rejects that value as its own. Retention
-/// does not apply to a topic with `key.index=history`.
+/// does not apply to a topic with `key.index=history` or `streams`.
 pub(super) fn ignores_default(topic: &TopicDescription, name: &str) -> bool {
-    topic.key_index() == "history" && matches!(name, "retention.ms" | "retention.bytes")
+    keeps_history(topic.key_index()) && matches!(name, "retention.ms" | "retention.bytes")
 }
 
 /// The copy of a partition's offsets `[start_offset, end_offset)`. Offsets that no file covers have no records.

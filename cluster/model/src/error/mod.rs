@@ -4,6 +4,7 @@
 mod groups;
 mod keys;
 mod queues;
+mod streams;
 mod transactions;
 
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use tidegate_types::{BatchError, ErrorCode, GroupId, NodeId, Offset, PartitionIn
 pub use self::groups::{CommitError, MemberError};
 pub use self::keys::KeyError;
 pub use self::queues::QueueError;
+pub use self::streams::StreamError;
 pub use self::transactions::{AbortReason, TransactionError};
 use crate::security::{AccessError, CredentialFault};
 
@@ -224,6 +226,9 @@ pub enum Error {
     /// A read by key or a write that is conditional on a key was rejected.
     #[error(transparent)]
     Key(#[from] KeyError),
+    /// A request of the Durable Streams protocol was rejected.
+    #[error(transparent)]
+    Stream(#[from] StreamError),
     /// A queue operation was rejected.
     #[error(transparent)]
     Queue(#[from] QueueError),
@@ -316,6 +321,7 @@ impl Error {
             Self::Commit(CommitError::NotAssigned { .. }) => ErrorCode::PartitionNotAssigned,
             Self::Transaction(error) => error.code(),
             Self::Key(error) => error.code(),
+            Self::Stream(error) => error.code(),
             Self::Queue(error) => error.code(),
             Self::QueueDiffers { .. } => ErrorCode::QueueDiffers,
             Self::Cursor(_) => ErrorCode::InvalidCursor,

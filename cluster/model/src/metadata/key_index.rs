@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::topic_config::{KEY_IDLE, KEY_INDEX, KeyIndexMode};
+use tidegate_types::topic_config::{KEY_IDLE, KEY_INDEX, KeyIndexMode, TimestampType};
 use tidegate_types::{Offset, PartitionIndex, TopicConfig};
 
 /// For each partition, the offset of its last record whose key belongs to another partition, if it has one.
@@ -18,6 +18,10 @@ const COMPACTION_LAG: &str = "max.compaction.lag.ms";
 const HISTORY_LAG_MS: &str = "86400000";
 /// A history gets these configs, because it would otherwise show defaults that do not apply to it.
 const KEEP_ALL: [(&str, &str); 3] = [(CLEANUP_POLICY, ""), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+/// The defaults of a topic with streams. An append must fit into one batch, in which each JSON value repeats the name.
+const OF_STREAMS: [(&str, &str); 3] =
+    [(KEY_IDLE, "-1"), ("max.message.bytes", "8388608"), (TIMESTAMP_TYPE, "CreateTime")];
 const IDLE_MS_MIN: i64 = 1_000;
 
 /// Which partitions keep a topic's key index from being used.
@@ -72,27 +76,38 @@ pub fn settle_configs(
         Err(KeyIndexConflict { pointer: format!("/config/{name}"), detail: detail.to_owned() })
     };
     let config = TopicConfig::from_overrides(overrides).unwrap_or_default();
-    let is_history = config.key_index == KeyIndexMode::History;
+    let is_history = config.key_index.keeps_history();
     if adds_partitions && config.key_index != KeyIndexMode::None {
         let detail = "partitions cannot be added to a topic with a key index, because keys would change partitions";
         return Err(KeyIndexConflict { pointer: "/partitions".to_owned(), detail: detail.to_owned() });
     }
-    if before.is_some_and(|before| (before == KeyIndexMode::History) != is_history) {
-        return conflict(KEY_INDEX, "key.index=history can be chosen only when a topic is created, and never changes");
+    if before.is_some_and(|before| before != config.key_index && (before.keeps_history() || is_history)) {
+        let detail = "key.index=history and streams can be chosen only when a topic is created, and never change";
+        return conflict(KEY_INDEX, detail);
     }
     if !is_history {
-        return config.key_idle_ms.map_or(Ok(()), |_| conflict(KEY_IDLE, "key.idle.ms needs key.index=history"));
+        let detail = "key.idle.ms needs key.index=history or streams";
+        return config.key_idle_ms.map_or(Ok(()), |_| conflict(KEY_IDLE, detail));
+    }
+
+    if config.key_index == KeyIndexMode::Streams {
+        if config.timestamp_type == TimestampType::LogAppendTime {
+            return conflict(TIMESTAMP_TYPE, "key.index=streams needs CreateTime; the node sets each timestamp itself");
+        }
+        for (name, value) in OF_STREAMS {
+            overrides.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+        }
     }
 
     if !overrides.contains_key(KEY_IDLE) || config.key_idle_ms.is_some_and(|ms| ms < IDLE_MS_MIN) {
-        let detail = "key.index=history needs key.idle.ms: -1 to keep keys until they are deleted, or at least 1000";
+        let detail = "the topic needs key.idle.ms: -1 to keep keys until they are deleted, or at least 1000";
         return conflict(KEY_IDLE, detail);
     }
     let limits = |name: &&str| overrides.get(*name).is_some_and(|value| !value.is_empty() && !value.starts_with('-'));
     if let Some(name) = KEEP_ALL.map(|(name, _)| name).into_iter().find(limits) {
         let detail = format!(
-            "{name} cannot be set with key.index=history, which removes records only when their key is deleted or \
-             expires; use key.idle.ms"
+            "{name} cannot be set with key.index=history or streams, which remove records only when their key is \
+             deleted or expires; use key.idle.ms"
         );
         return conflict(name, &detail);
     }
@@ -120,6 +135,9 @@ mod tests {
             ("key.index=history key.idle.ms=-1 retention.ms=-1 cleanup.policy=", Some(History), false, ""),
             ("key.index=history key.idle.ms=-1", Some(Lookup), false, "/config/key.index"),
             ("key.index=lookup", Some(History), false, "/config/key.index"),
+            ("key.index=streams", None, false, ""),
+            ("key.index=streams", Some(History), false, "/config/key.index"),
+            ("key.index=streams message.timestamp.type=LogAppendTime", None, false, "/config/message.timestamp.type"),
             ("key.index=history key.idle.ms=-1 retention.bytes=0", None, false, "/config/retention.bytes"),
             ("key.index=history key.idle.ms=-1 cleanup.policy=compact", None, false, "/config/cleanup.policy"),
         ] {

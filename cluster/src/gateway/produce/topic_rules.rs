@@ -9,7 +9,7 @@ use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::record::set::RecordError as LimitExceeded;
 use tidegate_types::record::{Header, Record};
 use tidegate_types::time::TimeBounds;
-use tidegate_types::topic_config::TimestampType;
+use tidegate_types::topic_config::{KeyIndexMode, TimestampType};
 use tidegate_types::{Encoding, InvalidKey, Key, Limits, Offset, PartitionIndex, Timestamp, TopicConfig, partitioner};
 
 /// The maximum number of record errors listed for one request. Further errors are only counted.
@@ -70,6 +70,8 @@ pub enum RecordRule {
     KeyTooLongForIndex,
     /// The topic has a key index, and the record is not in the partition that its key hashes to.
     KeyMisplaced,
+    /// The topic holds streams, which only the Durable Streams protocol writes.
+    StreamsOnly,
     /// The timestamp is further from the current time than the topic allows.
     TimestampOutOfRange,
     /// The timestamp is invalid under any topic config: it is negative, or too large to be represented exactly as a
@@ -111,6 +113,7 @@ impl RecordRule {
             Self::InvalidKey => "invalid-key",
             Self::KeyTooLong | Self::KeyTooLongForIndex => "key-too-long",
             Self::KeyMisplaced => "key-misplaced",
+            Self::StreamsOnly => "streams-only",
             Self::TooManyHeaders => "too-many-headers",
             Self::HeadersTooLong => "headers-too-long",
             Self::PartitionDiffers => "partition-differs",
@@ -196,6 +199,7 @@ pub(super) struct TopicRules<'l> {
     requires_keys: bool,
     /// The topic's number of partitions, if it has a key index.
     indexed_partitions: Option<u32>,
+    has_streams: bool,
     /// The topic's maximum batch size, `max.message.bytes`.
     pub(super) batch_bytes_max: usize,
 }
@@ -216,6 +220,7 @@ impl<'l> TopicRules<'l> {
             replaces_timestamps,
             requires_keys: config.cleanup_policy.compact,
             indexed_partitions: None,
+            has_streams: config.key_index == KeyIndexMode::Streams,
             batch_bytes_max: config.batch_bytes_max,
         }
     }
@@ -229,6 +234,11 @@ impl<'l> TopicRules<'l> {
     #[inline]
     pub(super) fn check_key(&self, key: Option<&[u8]>, partition: PartitionIndex) -> Result<(), RecordError> {
         let Some(partition_count) = self.indexed_partitions else { return Ok(()) };
+        if self.has_streams {
+            let detail = "the topic has key.index=streams, so it is written only through /v1/topics/TOPIC/streams/NAME";
+            return Err(RecordError::new(RecordField::Record, RecordRule::StreamsOnly, detail));
+        }
+
         let key = key.unwrap_or_default();
         if key.is_empty() {
             let detail = "the topic has a key index, so every record needs a key that is not empty";

@@ -78,7 +78,7 @@ impl Gateway {
         Ok(opened)
     }
 
-    pub(super) async fn open(&self, topic: &Topic, partition: PartitionIndex) -> Result<Log, Error> {
+    pub(in crate::gateway) async fn open(&self, topic: &Topic, partition: PartitionIndex) -> Result<Log, Error> {
         match self.broker.partitions().leading(topic, partition) {
             Err(Error::NotLeader { .. } | Error::LeaderUnavailable) if !self.broker.leaders().is_alone() => {
                 let wanted = [TopicPartition { topic: topic.name.clone(), partition }];

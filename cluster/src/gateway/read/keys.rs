@@ -41,7 +41,7 @@ impl Gateway {
         Ok(key.partition(topic.partition_count()))
     }
 
-    fn watch_key(&self, log: &Log, key: &Key) -> KeyWatch {
+    pub(in crate::gateway) fn watch_key(&self, log: &Log, key: &Key) -> KeyWatch {
         let cores = self.broker.limits().of(LimitKind::Cores);
         self.broker.key_watches().watch(log, key, self.broker.fetch_context(), cores)
     }

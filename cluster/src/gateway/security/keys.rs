@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tidegate_model::error::Error;
 use tidegate_model::metadata::image::Topic;
-use tidegate_model::security::{NamePattern, Operation, Resource};
+use tidegate_model::security::{AccessError, NamePattern, Operation, Resource, Scope};
 
 use crate::gateway::Gateway;
 
@@ -24,6 +24,22 @@ impl Gateway {
         let identity = self.bound_identity();
         let Some(scope) = identity.as_ref().and_then(|identity| identity.scope.as_ref()) else { return Ok(()) };
         Ok(scope.check_key(Some(key), is_tombstone)?)
+    }
+
+    /// As [`Gateway::authorize_key`] for a stream, to whose messages a token's `writes` and `filter` cannot be applied.
+    pub(in crate::gateway) fn authorize_stream(
+        &self,
+        operation: Operation,
+        topic: &str,
+        name: &[u8],
+    ) -> Result<(), Error> {
+        self.authorize_key(operation, topic, name)?;
+        let has_rules = |scope: &Scope| scope.writes.is_some() || scope.filter.is_some();
+        if self.bound_identity().is_some_and(|identity| identity.scope.as_ref().is_some_and(has_rules)) {
+            let detail = "a token with scope.writes or scope.filter cannot use streams; use scope.keys";
+            return Err(AccessError::forbidden(detail).into());
+        }
+        Ok(())
     }
 
     /// Checks that the caller may read a topic's keys, and returns the keys that it may list; `None` for all keys.

@@ -6,7 +6,6 @@ use tidegate_model::error::Error;
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::image::Topic;
 use tidegate_model::security::Operation;
-use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{Offset, PartitionIndex};
 use tokio::time::{Instant, timeout};
 
@@ -39,9 +38,9 @@ impl Gateway {
         let partition = self.led_here(topic, partition)?;
         // A compacted topic in a backup may have had another policy before.
         let policy = topic.config.cleanup_policy;
-        if topic.config.key_index == KeyIndexMode::History && !topic.history.is_restoring {
-            let detail = "a topic with key.index=history cannot be trimmed, because no key may lose its first records; \
-                          delete keys instead";
+        if topic.config.key_index.keeps_history() && !topic.history.is_restoring {
+            let detail = "a topic with key.index=history or streams cannot be trimmed, because no key may lose its \
+                          first records; delete keys instead";
             return Err(violation("/before_offset", "key-index", detail));
         }
         if policy.compact && !policy.delete && !topic.history.is_restoring {

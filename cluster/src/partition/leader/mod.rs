@@ -8,6 +8,7 @@
 //! ```
 
 mod keys;
+mod streams;
 mod transactions;
 
 use std::collections::VecDeque;
@@ -19,7 +20,7 @@ use tidegate_model::metadata::image::BoundEpochs;
 use tidegate_storage::PartitionLog;
 use tidegate_storage::producer_state::{PlannedState, SharedIdempotencyKeys};
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{Key, LeaderEpoch, NodeId, Offset, RecordBatch, Timestamp, TopicConfig};
+use tidegate_types::{Clock, Key, LeaderEpoch, NodeId, Offset, RecordBatch, Timestamp, TopicConfig};
 use tokio::time::Instant;
 
 pub(super) use self::keys::KeyStates;
@@ -48,6 +49,8 @@ pub(super) struct LeaderContext<'a> {
     pub(super) is_writable: bool,
     /// The time for records of `LogAppendTime` topics.
     pub(super) now: Timestamp,
+    /// The clock by which streams expire.
+    pub(super) clock: &'a dyn Clock,
     /// The current monotonic time, for deadlines.
     pub(super) instant: Instant,
 }
@@ -219,7 +222,7 @@ impl Leader {
             if keys.len() >= count {
                 break;
             }
-            keys.extend(append.conditions.keys.iter().map(|condition| condition.key.clone()));
+            keys.extend(append.keys().cloned());
         }
         keys
     }
@@ -243,7 +246,7 @@ impl Leader {
         let mut state = log.producers().plan();
         let is_waiting = context.is_delayed || !self.can_decide();
         let is_known = |append: &Append, states: &Option<Box<KeyStates>>| {
-            append.conditions.keys.is_empty() || states.as_ref().is_some_and(|states| states.covers(append))
+            append.keys().next().is_none() || states.as_ref().is_some_and(|states| states.covers(append))
         };
         while let Some(append) =
             self.queue.pop_front_if(|next| !is_waiting && write.has_room(next) && is_known(next, &self.key_states))
@@ -260,11 +263,14 @@ impl Leader {
 
     fn decide(
         &mut self,
-        append: Append,
+        mut append: Append,
         write: &mut WriteBatch,
         state: &mut PlannedState<'_>,
         context: LeaderContext<'_>,
     ) {
+        if let Some(Payload::Stream(stream)) = append.payload.take_if(|payload| matches!(payload, Payload::Stream(_))) {
+            return self.decide_stream(append, *stream, write, state, context);
+        }
         if let Some(Payload::Marker(marker)) = append.payload {
             self.key_states = None;
             return match self.write_marker(marker, write, state, context) {
@@ -469,6 +475,7 @@ impl Leader {
                 | Error::SequenceGap { .. }
                 | Error::ProducerFenced { .. }
                 | Error::IdempotencyKeyReused
+                | Error::NotWritten
                 | Error::Key(KeyError::Changed { .. })
                 | Error::Transaction(TransactionError::ConditionFailed { .. })
         );

@@ -79,8 +79,8 @@ fn note(topic: &FoundTopic) -> String {
             topic.missing.len()
         )),
     };
-    let kind = if topic.is_history {
-        Some("it keeps key.index=history, and gets key.idle.ms=-1 instead of the configs below")
+    let kind = if topic.history.is_some() {
+        Some("it keeps its key.index, and gets key.idle.ms=-1 instead of the configs below")
     } else {
         topic.was_compacted.then_some("it was compacted")
     };

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use tidegate_types::topic_config::KeyIndexMode;
+
 use super::*;
 use crate::keys::{KeyIndexConfig, KeyIndexResources};
 
@@ -10,8 +12,12 @@ use crate::keys::{KeyIndexConfig, KeyIndexResources};
 fn a_repair_removes_a_damaged_key_index() {
     let disk = stopped();
     let (mut log, _) = open(&disk).unwrap();
-    let config =
-        KeyIndexConfig { generation: 1, partition: PartitionIndex::new(0), partition_count: 1, keeps_history: false };
+    let config = KeyIndexConfig {
+        generation: 1,
+        partition: PartitionIndex::new(0),
+        partition_count: 1,
+        mode: KeyIndexMode::Lookup,
+    };
     let index = log.open_key_index(config, &KeyIndexResources::new(1 << 20, 1, || ())).unwrap();
     while index.catch_up().unwrap() {
         index.freeze();

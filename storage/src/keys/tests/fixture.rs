@@ -6,6 +6,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use tidegate_types::batch::StoredBatches;
+use tidegate_types::record::Header;
+use tidegate_types::record::stream::PRODUCER_HEADER;
 use tidegate_types::topic_config::{Durability, KeyIndexMode};
 use tidegate_types::{
     BatchBuilder, Codec, Encoding, LeaderEpoch, Limits, Moment, NodeId, Offset, Outcome, PartitionIndex, ProducerEpoch,
@@ -93,7 +95,7 @@ impl IndexedLog {
                 generation: 1,
                 partition: PartitionIndex::new(0),
                 partition_count: 1,
-                keeps_history,
+                mode: topic.key_index,
             },
             high_watermark: Offset::ZERO,
             tombstone_horizon: Offset::ZERO,
@@ -151,6 +153,19 @@ impl IndexedLog {
             None => builder.finish(),
         };
         self.append_batch(batch.recompress(codec, usize::MAX).unwrap());
+    }
+
+    /// Appends a record of a stream's producer, which the model does not know.
+    pub(super) fn append_produced(&mut self, stream: &str, producer: &str) {
+        let mut set = RecordSetBuilder::with_capacity(&LIMITS, 0, 0);
+        let headers = [Header { name: PRODUCER_HEADER, value: Some(producer.as_bytes()) }].into_iter();
+        set.push(Timestamp::from_millis(self.now), Encoding::Text, Some(stream.as_bytes()), Some(b"v"), headers)
+            .unwrap();
+
+        let mut builder = BatchBuilder::with_capacity(0);
+        builder.push(&set.finish());
+        self.append_batch(builder.finish());
+        self.high_watermark = self.log.log_end();
     }
 
     pub(super) fn end_transaction(&mut self, id: i64, outcome: Outcome) {
@@ -269,10 +284,10 @@ impl IndexedLog {
         let first_open = records.iter().find(|record| record.is_open_at(self.high_watermark));
         let readable_end = first_open.map_or(Offset::MAX, |record| record.offset).min(self.high_watermark);
         records.retain(|record| record.offset < readable_end);
-        let deletion = records.iter().rposition(|record| self.config.keeps_history && record.is_tombstone);
+        let deletion = records.iter().rposition(|record| self.config.mode.keeps_history() && record.is_tombstone);
         let visible = &records[deletion.unwrap_or(0)..];
 
-        let kept = if self.config.keeps_history { visible } else { &visible[visible.len().saturating_sub(1)..] };
+        let kept = if self.config.mode.keeps_history() { visible } else { &visible[visible.len().saturating_sub(1)..] };
         for record in kept.iter().filter(|record| !record.is_tombstone) {
             assert!(stored.contains(&record.offset), "compaction has removed offset {}", record.offset);
         }

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{Codec, Key, Offset, PartitionIndex};
 
 use self::expected::merge;
 use self::fixture::{IndexedLog, at, moment};
-use super::{KeyList, ListedKey};
-use crate::inspect;
+use super::{KeyList, KeyRange, KeyWindow, ListedKey, ReadableEnds, RemovedRecords};
 use crate::io::{Failure, FaultPlan, Io, Operation, read_small, write_atomically};
+use crate::{ReadMode, inspect};
 
 pub(crate) mod expected;
 mod fixture;
@@ -202,6 +203,34 @@ fn a_misplaced_record_is_reported_until_it_is_trimmed() {
         log.log.trim_to(at(start)).unwrap().remove().unwrap();
         assert_eq!(log.index().last_misplaced(), misplaced);
     }
+}
+
+/// A producer's entry is hidden from readers, survives merges while its stream lives, and is removed with the stream.
+#[test]
+fn producers_are_indexed_until_their_stream_is_deleted() {
+    let mut log = IndexedLog::new(true, 1 << 20);
+    log.config.mode = KeyIndexMode::Streams;
+    for (stream, producer) in [("a", "p"), ("a", "q"), ("ab", "p"), ("ab", "p")] {
+        log.append_produced(stream, producer);
+    }
+    log.flush();
+    log.write("a-");
+    log.append_produced("a", "q");
+    log.flush();
+
+    let index = log.index();
+    let keys = [&b"a\0p"[..], b"a\0q", b"ab\0p"];
+    let ends = || keys.map(|key| index.state(key, ReadMode::Blocking).unwrap().key_end.get());
+    assert_eq!(ends(), [1, 6, 4]);
+    let removed = RemovedRecords { log_start: Offset::ZERO, compacted_end: at(6), tombstone_horizon: Offset::ZERO };
+    assert!(index.plan_merge(removed, true, u64::MAX).unwrap().run(&false.into()).unwrap());
+    assert_eq!(ends(), [0, 6, 4]);
+
+    let readable = ReadableEnds { last_stable: at(6), high_watermark: at(6) };
+    assert_eq!(index.find(keys[2], KeyWindow::Last, 9, readable, ReadMode::Blocking).unwrap().offsets, []);
+    let all = KeyRange { prefix: Vec::new(), after: None, written_before: Offset::MAX, limit: 9 };
+    let listed = index.list(&all, readable).unwrap().keys;
+    assert_eq!(Vec::from_iter(listed.iter().map(|listed| listed.key.as_bytes())), [&b"a"[..], b"ab"]);
 }
 
 /// Merged pages list each key once and in order, even if a source returns short or empty pages.

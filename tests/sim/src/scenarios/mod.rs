@@ -9,6 +9,7 @@ macro_rules! scenarios {
 
 mod added_partitions;
 mod damage;
+mod durable_streams;
 mod failover;
 mod health;
 mod keys;
@@ -37,6 +38,7 @@ const ALL: &[&[Workload]] = &[
     queues::ALL,
     tombstones::ALL,
     keys::ALL,
+    durable_streams::ALL,
     leader_epochs::ALL,
     rare_branches::damaged_files::ALL,
     rare_branches::expiry::ALL,

@@ -4,6 +4,7 @@
 //! It then shows that it can still make progress, verifies the final state, and returns.
 
 mod accounts;
+pub mod durable_streams;
 mod groups;
 mod kafka_records;
 mod keys;
@@ -35,6 +36,7 @@ const ALL: &[Workload] = &[
     Workload { name: "streams", run: || Box::pin(streams::run()) },
     Workload { name: "keys", run: || Box::pin(keys::run_lookup()) },
     Workload { name: "key-history", run: || Box::pin(keys::run_history()) },
+    Workload { name: "durable-streams", run: || Box::pin(durable_streams::run()) },
     Workload { name: "kafka-records", run: || Box::pin(kafka_records::run()) },
     Workload { name: "groups", run: || Box::pin(groups::run()) },
     Workload { name: "transactions", run: || Box::pin(transactions::http::run()) },

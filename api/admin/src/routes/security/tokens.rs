@@ -276,8 +276,8 @@ fn sign_ticket(state: &ApiState, url: &str, lifetime_ms: u64) -> Result<Ticket, 
     require_range("/expires_in_ms", lifetime_ms, 1, LIFETIME_MAX_MS)?;
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let Some(target) = signed_target(path, query) else {
-        let detail = "a signed ticket requires the path /v1/topics/TOPIC/keys/KEY, /v1/topics/TOPIC/keys/KEY/records \
-                      or /v1/topics/TOPIC/stream?key=KEY";
+        let detail = "a signed ticket requires the path /v1/topics/TOPIC/keys/KEY, /v1/topics/TOPIC/keys/KEY/records, \
+                      /v1/topics/TOPIC/stream?key=KEY, /v1/topics/TOPIC/streams/NAME or /v1/stream/NAME";
         return Err(ApiError::invalid("/path", "path", detail));
     };
     let ticket = state.gateway()?.sign_ticket(&target, Duration::from_millis(lifetime_ms))?;

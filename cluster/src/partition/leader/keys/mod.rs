@@ -1,21 +1,29 @@
-//! Checks the appends that are conditional on a key.
+//! Checks the appends that are conditional on a key, and holds the states of streams.
 //!
 //! The leader does no I/O, so the log task first looks up the keys that the queued appends need. The leader then keeps
 //! those states current while it plans one write, and forgets them afterwards.
 
+mod last_records;
+
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 
 use tidegate_model::error::{Error, KeyError, TransactionError};
+use tidegate_model::streams::StreamState;
 use tidegate_storage::ReadMode;
 use tidegate_storage::keys::{KeyIndex, KeyState, LookupError};
+use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{Codec, Key, Offset, RecordBatch};
 
+use self::last_records::LastRecords;
 use crate::stored::append::{Append, KeyCondition, Payload};
 
 /// The states of some keys at the end of the log, including the write that is being planned.
 #[derive(Debug, Default)]
 pub(in crate::partition) struct KeyStates {
     states: HashMap<Key, KeyState>,
+    /// In a topic with streams, the state in each key's last record. These replace `states`.
+    streams: HashMap<Key, Result<Option<StreamState>, Error>>,
     /// Why the keys could not be looked up. All conditional appends of the write fail with this error.
     failure: Option<Error>,
 }
@@ -25,17 +33,52 @@ impl KeyStates {
     pub(in crate::partition) fn load(index: Option<&KeyIndex>, keys: &[Key], mode: ReadMode) -> Option<Self> {
         let load = |key: &Key| Ok((key.clone(), index.ok_or(LookupError::NotReady)?.state(key.as_bytes(), mode)?));
         let failure = match keys.iter().map(load).collect() {
-            Ok(states) => return Some(Self { states, failure: None }),
+            Ok(states) => return Self::of(index, states, mode),
             Err(LookupError::WouldBlock) => return None,
             Err(LookupError::NotReady) => KeyError::Building.into(),
             Err(LookupError::Failed(error)) => error.into(),
         };
-        Some(Self { states: HashMap::new(), failure: Some(failure) })
+        Some(Self { failure: Some(failure), ..Self::default() })
+    }
+
+    fn of(index: Option<&KeyIndex>, mut states: Vec<(Key, KeyState)>, mode: ReadMode) -> Option<Self> {
+        let Some(index) = index.filter(|index| index.config().mode == KeyIndexMode::Streams) else {
+            return Some(Self { states: HashMap::from_iter(states), ..Self::default() });
+        };
+
+        states.sort_unstable_by_key(|(_, state)| state.key_end);
+        let mut records = LastRecords::new(index, mode);
+        let mut streams = HashMap::with_capacity(states.len());
+        for (key, KeyState { key_end, .. }) in states {
+            if let Entry::Vacant(entry) = streams.entry(key) {
+                let state = records.state(entry.key(), key_end)?;
+                entry.insert(state);
+            }
+        }
+        Some(Self { streams, ..Self::default() })
+    }
+
+    /// The state in the last record of a stream or a producer, for an append that [`KeyStates::covers`].
+    pub(super) fn stream(&self, key: &Key) -> Result<Option<&StreamState>, Error> {
+        let state = self.streams.get(key).ok_or_else(|| self.failure.clone().unwrap_or(KeyError::Building.into()))?;
+        state.as_ref().map(Option::as_ref).map_err(Error::clone)
+    }
+
+    /// Applies a stream's write. `keys` are those of the stream and of the write's producer.
+    pub(super) fn set_stream<'k>(&mut self, mut keys: impl Iterator<Item = &'k Key>, state: StreamState) {
+        let name = keys.next().cloned();
+        self.streams.extend(keys.map(|producer| (producer.clone(), Ok(Some(state.clone())))));
+        self.streams.extend(name.map(|name| (name, Ok(Some(state)))));
+    }
+
+    pub(super) fn delete_stream(&mut self, name: &Key) {
+        self.streams.insert(name.clone(), Ok(None));
     }
 
     /// Whether the append can be decided now. Otherwise it waits for the next write.
     pub(super) fn covers(&self, append: &Append) -> bool {
-        self.failure.is_some() || append.conditions.keys.iter().all(|it| self.states.contains_key(&it.key))
+        self.failure.is_some()
+            || append.keys().all(|key| self.states.contains_key(key) || self.streams.contains_key(key))
     }
 
     /// Checks the conditions of an append that [`KeyStates::covers`]. The earlier records of the append's own
@@ -73,7 +116,7 @@ impl KeyStates {
                     offset = offset.checked_add(batch.offset_count())?;
                 }
             }
-            Payload::Marker(_) => return None,
+            Payload::Marker(_) | Payload::Stream(_) => return None,
         }
         Some(())
     }

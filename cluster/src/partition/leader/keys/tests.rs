@@ -5,6 +5,7 @@ use std::path::Path;
 use tidegate_storage::io::Faulty;
 use tidegate_storage::keys::{KeyIndexConfig, KeyIndexResources};
 use tidegate_storage::{ReadMode, Store};
+use tidegate_types::topic_config::KeyIndexMode;
 use tidegate_types::{
     BatchBuilder, Codec, Encoding, ErrorCode, Limits, Moment, Outcome, PartitionIndex, ProducerEpoch, RecordSetBuilder,
     TopicId, TopicName, TopicPartition,
@@ -52,7 +53,7 @@ fn run(script: &str, conditions: &Conditions) -> (Option<ErrorCode>, usize) {
     let partition = PartitionIndex::new(0);
     let id = TopicPartition { topic: TopicName::new("t").unwrap(), partition };
     let (mut log, _) = store.open_log(&id, TopicId::new(Uuid::nil()), &config, Moment::default()).unwrap();
-    let indexed = KeyIndexConfig { generation: GENERATION, partition, partition_count: 1, keeps_history: false };
+    let indexed = KeyIndexConfig { generation: GENERATION, partition, partition_count: 1, mode: KeyIndexMode::Lookup };
     let index = log.open_key_index(indexed, &KeyIndexResources::new(1 << 20, 2, || ())).unwrap();
     let mut leader = Leader::new(&Assignment::sole_leader(LeaderEpoch::new(3)), config.durability, &log);
 
@@ -76,6 +77,7 @@ fn run(script: &str, conditions: &Conditions) -> (Option<ErrorCode>, usize) {
         deleted_end: Offset::ZERO,
         is_writable: true,
         now: Timestamp::from_millis(1),
+        clock: &tidegate_types::time::ManualClock::default(),
         instant: Instant::now(),
     };
     let mut last = results.pop().unwrap();

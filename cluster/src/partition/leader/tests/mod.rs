@@ -78,6 +78,7 @@ impl Fixture {
             deleted_end: Offset::ZERO,
             is_writable: true,
             now: NOW,
+            clock: &tidegate_types::time::ManualClock::at(NOW),
             instant: self.instant,
         };
         self.leader.next_write(&self.log, context)
