@@ -16,7 +16,7 @@ use super::Broker;
 use crate::limits::LimitKind;
 use crate::replica_manager::IndexedReplica;
 use crate::stored::keys::KEY_RECORDS_MAX;
-use crate::stored::streams::StreamAttempt;
+use crate::stored::streams::{StreamAttempt, admit_request};
 
 /// The number of streams that are deleted together, so that they share a sync.
 const DELETIONS_MAX: usize = 64;
@@ -25,7 +25,7 @@ const WRITE_WAIT: Duration = Duration::from_secs(30);
 impl Broker {
     /// Searches the partitions that this node leads, every `log.retention.check.interval.ms`.
     pub(super) async fn expire_streams(self) {
-        // The deadlines depend on `key.idle.ms`. A truncation brings a new leader epoch.
+        // The deadlines depend on `key.idle.ms`. A truncation brings a new leader epoch or counts as a repair.
         let mut known = BTreeMap::new();
         loop {
             sleep(self.config().retention_check_interval).await;
@@ -41,7 +41,7 @@ impl Broker {
                     continue;
                 }
 
-                let id = (replica.id(), offsets.role.epoch(), config.key_idle_ms);
+                let id = (replica.id(), offsets.role.epoch(), offsets.repairs, config.key_idle_ms);
                 let deadlines: Deadlines = before.remove(&id).unwrap_or_default();
                 let searched = self.search_streams(&replica, &deadlines, offsets.high_watermark).await;
                 let next = searched.unwrap_or_else(|error| {
@@ -93,7 +93,14 @@ impl Broker {
     ) -> Result<Vec<&'k Key>, Error> {
         let mut overdue = Vec::new();
         for ListedKey { key, key_end } in keys {
-            let state = replica.partition.stream_state(key, &self.fetch_context().memory).await?;
+            let state = match replica.partition.stream_state(key, &self.fetch_context().memory).await {
+                // One unreadable stream must not keep all later ones from expiring.
+                Err(error) if error.is_damage() || matches!(error, Error::Internal(_)) => {
+                    tracing::warn!(partition = %replica.partition.id(), %error, "a stream cannot be read, so it does not expire");
+                    continue;
+                }
+                state => state?,
+            };
             let Some(deadline) = state.and_then(|state| state.deadline(replica.topic.config.key_idle_ms)) else {
                 continue;
             };
@@ -107,12 +114,13 @@ impl Broker {
 
     /// The leader checks the deadline again, so a stream that has just been used stays.
     async fn expire_stream(&self, replica: &IndexedReplica, key: &Key) -> Result<(), Error> {
-        let name = StreamName::new(key.as_bytes()).map_err(|error| Error::Internal(error.to_string()))?;
+        // Only a restore of forged records can bring a key that is not a name.
+        let Ok(name) = StreamName::new(key.as_bytes()) else { return Ok(()) };
         let request =
             StreamRequest { name, action: Action::Expire, timestamp: self.now(), messages: Messages::default() };
+        let memory = admit_request(&request, self.limits().of(LimitKind::Requests))?;
         let attempt = StreamAttempt { request: Arc::new(request), id: None, unsure_ms: None };
-        let memory = self.limits().of(LimitKind::Requests);
-        match replica.partition.write_stream(attempt, memory, Instant::now() + WRITE_WAIT).await {
+        match replica.partition.write_stream(attempt, &memory, Instant::now() + WRITE_WAIT).await {
             Ok(_) | Err(Error::Stream(StreamError::NotFound)) => Ok(()),
             Err(error) => Err(error),
         }

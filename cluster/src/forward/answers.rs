@@ -18,13 +18,13 @@ use tokio::time::{Instant, timeout};
 
 use super::messages::{AppendHead, PartitionCall, Search, WRITE_WAIT, encode, reply};
 use super::remote_error::RemoteError;
-use crate::limits::{Limit, LimitKind};
+use crate::limits::{Limit, LimitKind, Permits};
 use crate::node::rates::NodeTraffic;
 use crate::partition::{Partition, PartitionOffsets};
 use crate::replica_manager::PartitionRegistry;
 use crate::stored::append::{AppendReceipt, Payload};
 use crate::stored::keys::{KeyBatches, KeyPosition, KeyRead};
-use crate::stored::streams::StreamAttempt;
+use crate::stored::streams::{StreamAttempt, admit_request};
 use crate::stored::{ReadOwner, ReadRange};
 
 /// Another node can ask a partition's leader to respond as soon as the partition's offsets change (a long poll). The
@@ -90,15 +90,9 @@ impl OwnPartitions {
                     reply(async { self.get(&of)?.revoke_guards(producer).await }.await)
                 }
                 PartitionCall::Append { of, appends, .. } => reply(self.append(&of, &appends, batches, wait).await),
-                PartitionCall::WriteStream { of, epoch, mut attempt } => reply(
-                    async {
-                        let damaged = || Error::Internal("another node has sent damaged messages".to_owned());
-                        Arc::make_mut(&mut attempt.request).messages =
-                            Messages::decode(&batches).ok_or_else(damaged)?;
-                        self.write_stream(&of, epoch, attempt, self.request_memory(), Instant::now() + wait).await
-                    }
-                    .await,
-                ),
+                PartitionCall::WriteStream { of, epoch, attempt } => {
+                    reply(self.write_forwarded(&of, epoch, attempt, batches).await)
+                }
                 PartitionCall::Lookup { of, sequences } => {
                     reply(async { self.get(&of)?.find_duplicate(sequences).await }.await)
                 }
@@ -283,13 +277,28 @@ impl OwnPartitions {
         Ok(results)
     }
 
+    async fn write_forwarded(
+        &self,
+        of: &PartitionRef,
+        epoch: LeaderEpoch,
+        mut attempt: StreamAttempt,
+        messages: Bytes,
+    ) -> Result<StreamReply, Error> {
+        let damaged = || Error::Internal("another node has sent damaged messages".to_owned());
+        Arc::make_mut(&mut attempt.request).messages = Messages::decode(&messages).ok_or_else(damaged)?;
+        drop(messages);
+
+        let memory = admit_request(&attempt.request, self.request_memory())?;
+        self.write_stream(of, epoch, attempt, &memory, Instant::now() + WRITE_WAIT).await
+    }
+
     /// An attempt is bound to a leader epoch, so that a later leader's rejection of the request is final.
     pub(super) async fn write_stream(
         &self,
         of: &PartitionRef,
         epoch: LeaderEpoch,
         attempt: StreamAttempt,
-        memory: &Limit,
+        memory: &Arc<Permits>,
         deadline: Instant,
     ) -> Result<StreamReply, Error> {
         let partition = Some(self.get(of)?).filter(|partition| partition.epoch() == epoch);

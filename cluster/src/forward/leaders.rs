@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::answers::OwnPartitions;
 use super::messages::{Envelope, PartitionCall, Reply, WRITE_WAIT, decode, encode};
-use crate::limits::Limit;
+use crate::limits::Permits;
 use crate::node::rates::NodeTraffic;
 use crate::partition::HAND_OVER_MAX;
 use crate::peer::message::{Kind, PeerError, PeerRequest};
@@ -248,14 +248,13 @@ impl Leaders {
         of: &PartitionRef,
         leader: LeaderAndEpoch,
         attempt: StreamAttempt,
-        memory: &Limit,
+        memory: &Arc<Permits>,
         deadline: Instant,
     ) -> Result<StreamReply, Error> {
         if self.is_me(leader.node) {
             return self.own.write_stream(of, leader.epoch, attempt, memory, deadline).await;
         }
 
-        let _memory = memory.admit(attempt.request.batch_bytes())?;
         let messages = [Bytes::copy_from_slice(attempt.request.messages.encoded())];
         let call = PartitionCall::WriteStream { of: of.clone(), epoch: leader.epoch, attempt };
         let sent = self.call_node(of, leader, &call, &messages);

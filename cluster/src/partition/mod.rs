@@ -250,13 +250,17 @@ impl Partition {
     /// [`Error::Overloaded`], or [`Error::LeaderUnavailable`] if the partition is closed.
     pub(crate) fn reserve(&self, bytes: usize, caller: &Limit) -> Result<AppendSlot, Error> {
         // The node counts the records until they are written: the client may disconnect before.
-        let admitted = vec![
-            caller.admit(bytes)?,
-            self.limits().queue.bytes.admit(bytes)?,
-            self.limits().queue.requests.admit(1)?,
-            self.context.appends.admit(1)?,
-        ];
-        self.slot(admitted.into())
+        let mut admitted = Vec::with_capacity(4);
+        admitted.push(caller.admit(bytes)?);
+        self.reserve_after(bytes, admitted.into())
+    }
+
+    /// As [`Partition::reserve`], for an append whose memory is already counted by `admitted`.
+    fn reserve_after(&self, bytes: usize, mut admitted: Permits) -> Result<AppendSlot, Error> {
+        admitted.push(self.limits().queue.bytes.admit(bytes)?);
+        admitted.push(self.limits().queue.requests.admit(1)?);
+        admitted.push(self.context.appends.admit(1)?);
+        self.slot(admitted)
     }
 
     /// Waits for queue capacity for an append that is [in order](Append::is_in_order). The append keeps the `request`'s

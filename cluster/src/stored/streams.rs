@@ -9,6 +9,7 @@ use tidegate_types::{Key, Offset, ProducerSequence, StoredBatch};
 use tokio::sync::oneshot;
 
 use super::keys::KeyBatches;
+use crate::limits::{Limit, Permits};
 
 /// One attempt of a request. The node that received the request repeats it during a failover.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -34,6 +35,15 @@ impl StreamAppend {
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
         std::iter::once(self.attempt.request.name.key()).chain(&self.producer_key)
     }
+}
+
+/// Counts a request's memory once for all of its attempts. If each attempt needed more, the requests that wait for a
+/// leader could take all memory, and none of them could continue.
+///
+/// # Errors
+/// [`Error::Overloaded`].
+pub(crate) fn admit_request(request: &StreamRequest, memory: &Limit) -> Result<Arc<Permits>, Error> {
+    Ok(Arc::new(vec![memory.admit(request.batch_bytes())?].into()))
 }
 
 /// The state in a read of a stream's last record; `None` if the stream does not exist.

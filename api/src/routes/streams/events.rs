@@ -42,6 +42,8 @@ struct Events {
     version: Version,
     cursor: Option<u64>,
     ends_at: Instant,
+    /// What the last `control` event has said.
+    is_up_to_date: bool,
     is_closed: bool,
 }
 
@@ -55,7 +57,8 @@ pub(super) fn respond(
 ) -> Result<Response, ApiError> {
     let is_binary = reader.state().content_type.encoding() == Encoding::Bytes;
     let ends_at = Instant::now() + RESPONSE_TIME;
-    let mut events = Events { gateway: gateway.clone(), reader, version, cursor, ends_at, is_closed: false };
+    let mut events =
+        Events { gateway: gateway.clone(), reader, version, cursor, ends_at, is_up_to_date: false, is_closed: false };
     let first = events.encode(first)?;
     let rest = stream::unfold(events, async |mut events| Some((events.next().await?, events)));
     let frames = stream::iter([first]).chain(rest).map(Ok::<_, Infallible>);
@@ -78,8 +81,10 @@ impl Events {
             return None;
         }
 
-        let page = self.reader.next(self.ends_at.min(now + HEARTBEAT)).await.ok()?;
-        if page.messages.is_empty() && !page.is_closed {
+        // A client that was told that it is behind must learn at once that it is not.
+        let deadline = if self.is_up_to_date { self.ends_at.min(now + HEARTBEAT) } else { now };
+        let page = self.reader.next(deadline).await.ok()?;
+        if page.messages.is_empty() && !page.is_closed && self.is_up_to_date {
             return Some(Bytes::from_static(b":\n\n"));
         }
         self.encode(&page).ok()
@@ -96,6 +101,7 @@ impl Events {
             put_data(&mut out, &data, encoding);
         }
         put_control(&mut out, page, cursor_after(self.cursor, self.gateway.now()));
+        self.is_up_to_date = page.is_up_to_date;
         self.is_closed = page.is_closed;
         Ok(counted(out, Arc::new(permit)))
     }

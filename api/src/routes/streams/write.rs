@@ -51,8 +51,9 @@ pub(super) async fn create(state: ApiState, request: Request) -> Result<Response
 
     let Action::Create { content_type, .. } = &action else { unreachable!("a PUT creates") };
     let content_type = content_type.clone();
-    let (body, _memory) = read_body(&state, &head.headers, body).await?;
+    let (body, memory) = read_body(&state, &head.headers, body).await?;
     let messages = split(&state, &topic, body, content_type.encoding()).await?;
+    drop(memory);
     let reply = gateway.write_stream(&address, action, messages).await.map_err(|error| problem(error, path))?;
 
     let mut headers = position(reply.end, reply.is_closed);
@@ -110,7 +111,7 @@ pub(crate) async fn append(state: ApiState, request: Request) -> Result<Response
     let gateway = state.gateway()?;
     let topic = gateway.stream_topic(Operation::Write, &address).map_err(|error| problem(error, path))?;
     let mut action = request::append(&head.headers)?;
-    let (body, _memory) = read_body(&state, &head.headers, body).await?;
+    let (body, memory) = read_body(&state, &head.headers, body).await?;
 
     let Action::Append { content_type, producer, closes, .. } = &mut action else { unreachable!("a POST appends") };
     let sent_seq = producer.as_ref().map(|producer| producer.position.seq);
@@ -120,6 +121,8 @@ pub(crate) async fn append(state: ApiState, request: Request) -> Result<Response
         let stated = content_type.insert(request::content_type(&head.headers)?.ok_or_else(missing)?);
         messages = split(&state, &topic, body, stated.encoding()).await?;
     }
+    // The gateway counts the messages from here on.
+    drop(memory);
     let has_messages = !messages.is_empty();
     if !has_messages && (!*closes || content_type.is_some()) {
         return Err(ApiError::malformed_body("the body has no messages; to only close the stream, send no body"));

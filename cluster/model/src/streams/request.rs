@@ -122,6 +122,11 @@ impl StreamRequest {
         producer_key(self.name.key().as_bytes(), self.producer()?.id.as_bytes())
     }
 
+    /// Whether the node itself makes the request, only to renew or expire the stream.
+    pub fn is_upkeep(&self) -> bool {
+        matches!(self.action, Action::Renew | Action::Expire)
+    }
+
     pub fn creates(&self) -> bool {
         matches!(self.action, Action::Create { .. })
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tidegate_model::error::{Error, StreamError};
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::image::Topic;
-use tidegate_model::security::Operation;
+use tidegate_model::security::{Direction, Operation};
 use tidegate_model::streams::{Action, Messages, StreamReply, StreamRequest};
 use tidegate_types::topic_config::{KEY_INDEX, KeyIndexMode};
 use tidegate_types::{BatchError, ErrorCode, LeaderEpoch, ProducerSequence, SideEffects, StreamName, TopicName};
@@ -23,7 +23,8 @@ use super::topics::restore::check_restored;
 use super::{Gateway, NewTopic};
 use crate::forward::Retry;
 use crate::idempotence::{KeyScope, producer_of_key};
-use crate::stored::streams::StreamAttempt;
+use crate::limits::Permits;
+use crate::stored::streams::{StreamAttempt, admit_request};
 
 /// The topic of the streams whose URLs name no topic.
 pub const DEFAULT_STREAM_TOPIC: &str = "streams";
@@ -44,22 +45,6 @@ pub struct StreamAddress {
 struct LostAttempt {
     first_sent: Instant,
     last_epoch: LeaderEpoch,
-}
-
-/// Whether a later attempt on this node can succeed.
-fn is_transient(error: &Error) -> bool {
-    use ErrorCode as E;
-    matches!(
-        error.code(),
-        E::LeaderUnavailable
-            | E::NotLeader
-            | E::NodeLeaseExpired
-            | E::NotEnoughReplicas
-            | E::IndexBuilding
-            | E::Overloaded
-            | E::StorageFailed
-            | E::WriteTimeout
-    )
 }
 
 impl Gateway {
@@ -109,9 +94,14 @@ impl Gateway {
             return Err(BatchError::TooLarge { actual, limit }.into());
         }
 
+        // The front end has charged the body, but each further message also stores the name.
+        if let repeated @ 1.. = request.messages.len().saturating_sub(1) * address.name.key().as_bytes().len() {
+            self.charge(Direction::In, repeated as u64);
+        }
+
         // Without another node there is no failover, and batches without an idempotency key can be shared.
         let id = if self.broker.leaders().is_alone() { None } else { Some(self.attempt_id(&topic)?) };
-        self.submit_to_stream(&topic, request, id).await
+        self.submit_to_stream(&topic, request, id, RETRY_TIME).await
     }
 
     /// A new idempotency key, which no client knows.
@@ -122,18 +112,20 @@ impl Gateway {
         producer_of_key(&self.metadata().image, self.caller(), scope, key, 0, 0)
     }
 
-    /// Sends a request to its stream's leader until the result is certain, or the time is over.
+    /// Sends a request to its stream's leader until the result is certain, or `time` is over.
     async fn submit_to_stream(
         &self,
         topic: &Topic,
         request: StreamRequest,
         id: Option<ProducerSequence>,
+        time: Duration,
     ) -> Result<StreamReply, Error> {
         let of = PartitionRef::new(topic, request.name.key().partition(topic.partition_count()));
-        let is_upkeep = matches!(request.action, Action::Renew | Action::Expire);
+        let is_upkeep = request.is_upkeep();
         let is_idempotent = is_upkeep || request.producer().is_some();
+        let memory = admit_request(&request, self.request_memory())?;
         let request = Arc::new(request);
-        let deadline = Instant::now() + RETRY_TIME;
+        let deadline = Instant::now() + time;
         let mut retry = Retry::new();
         let mut lost = None::<LostAttempt>;
         loop {
@@ -142,23 +134,23 @@ impl Gateway {
             let attempt = StreamAttempt { request: Arc::clone(&request), id, unsure_ms };
             let first_sent = lost.map_or_else(Instant::now, |lost| lost.first_sent);
             let mut epoch = LeaderEpoch::ZERO;
-            let error = match self.attempt_stream(&of, attempt, &mut epoch, deadline).await {
+            let error = match self.attempt_stream(&of, attempt, &memory, &mut epoch, deadline).await {
                 Ok(reply) => return Ok(reply),
+                // The client fills a gap, and then sends the same sequence again.
+                Err(error @ Error::Stream(StreamError::Gap { .. })) => return Err(error),
                 // A lost attempt can still reach the leader of its own epoch.
-                Err(error @ Error::Stream(_)) if unsure.is_none_or(|lost| lost.last_epoch < epoch) => {
-                    return Err(error);
-                }
+                Err(error @ Error::Stream(_)) if lost.is_none_or(|lost| lost.last_epoch < epoch) => return Err(error),
                 Err(error) => error,
             };
 
-            if error.code().side_effects() == SideEffects::Possible {
+            if error.code().side_effects() == SideEffects::Possible && !is_upkeep {
                 lost = Some(LostAttempt { first_sent, last_epoch: epoch });
             }
             // A read must not wait for replicas that only its renewal needs.
             let is_useless = is_upkeep && matches!(error, Error::NotEnoughReplicas { .. });
             let is_safe = lost.is_none() || is_idempotent || id.is_some();
             if is_useless || !is_safe || !self.pause_for_retry(&error, &mut retry, deadline).await {
-                return Err(if lost.is_some() && !is_upkeep { Error::WriteTimeout } else { error });
+                return Err(if lost.is_some() { Error::WriteTimeout } else { error });
             }
         }
     }
@@ -168,6 +160,7 @@ impl Gateway {
         &self,
         of: &PartitionRef,
         attempt: StreamAttempt,
+        memory: &Arc<Permits>,
         epoch: &mut LeaderEpoch,
         deadline: Instant,
     ) -> Result<StreamReply, Error> {
@@ -179,8 +172,8 @@ impl Gateway {
         let leader = leaders.of(of)?;
         *epoch = leader.epoch;
 
-        let is_upkeep = matches!(attempt.request.action, Action::Renew | Action::Expire);
-        let result = leaders.write_stream(of, leader, attempt, self.request_memory(), deadline).await;
+        let is_upkeep = attempt.request.is_upkeep();
+        let result = leaders.write_stream(of, leader, attempt, memory, deadline).await;
 
         let is_unwritten = match &result {
             Ok(reply) => !reply.is_written && !is_upkeep,
@@ -201,7 +194,17 @@ impl Gateway {
 
     /// Waits before the next attempt. Returns false if there is to be none.
     async fn pause_for_retry(&self, error: &Error, retry: &mut Retry, deadline: Instant) -> bool {
-        if !is_transient(error) || self.is_draining() {
+        use ErrorCode as E;
+        let is_transient = match error.code() {
+            E::LeaderUnavailable | E::NotLeader | E::NodeLeaseExpired | E::NotEnoughReplicas | E::WriteTimeout => true,
+            E::IndexBuilding | E::Overloaded => true,
+            // A leader with a faulty disk resigns.
+            E::StorageFailed | E::StorageFull | E::TooManyOpenFiles | E::CorruptLog => {
+                !self.broker.leaders().is_alone()
+            }
+            _ => false,
+        };
+        if !is_transient || self.is_draining() {
             return false;
         }
         let _ = Box::pin(timeout_at(deadline, retry.pause(self.broker.leaders()))).await;

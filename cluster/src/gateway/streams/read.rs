@@ -32,6 +32,9 @@ const READER_BYTES: usize = 4 << 10;
 /// The least time between a reader's requests to the leader, whose clock may disagree that a renewal is due.
 const UPKEEP_PAUSE: Duration = Duration::from_millis(250);
 
+/// How long a read waits for the renewal of a stream that is not overdue. This is enough for most failovers.
+const RENEWAL_WAIT: Duration = Duration::from_secs(4);
+
 /// Where a reader starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StreamStart {
@@ -79,6 +82,8 @@ struct OpenStream {
     unread: Offset,
     /// Whether the stream may have been written since `state`.
     is_woken: bool,
+    /// When a live reader next asks the leader to renew or expire the stream, and the earliest time for that.
+    upkeep_at: Option<Instant>,
     upkeep_after: Instant,
 }
 
@@ -172,7 +177,18 @@ impl Gateway {
 
         let unread = position.map_or(state.created, |position| position.next);
         let upkeep_after = Instant::now();
-        Ok(OpenStream { topic, log, watch, state, state_end, position, unread, is_woken: false, upkeep_after })
+        Ok(OpenStream {
+            topic,
+            log,
+            watch,
+            state,
+            state_end,
+            position,
+            unread,
+            is_woken: false,
+            upkeep_at: None,
+            upkeep_after,
+        })
     }
 
     /// Checks that the stream has the record after which `offset` was issued.
@@ -210,9 +226,12 @@ impl Gateway {
     async fn keep_up(&self, address: &StreamAddress, open: &OpenStream, action: Action) -> Result<(), Error> {
         let name = address.name.clone();
         let request = StreamRequest { name, action, timestamp: self.now(), messages: Messages::default() };
-        match self.submit_to_stream(&open.topic, request, None).await {
-            Err(error @ Error::Stream(_)) => Err(error),
-            Err(error) if open.state.is_overdue(self.clock().bounds(), open.topic.config.key_idle_ms) => Err(error),
+        let is_overdue = open.state.is_overdue(self.clock().bounds(), open.topic.config.key_idle_ms);
+        match self
+            .submit_to_stream(&open.topic, request, None, if is_overdue { RETRY_TIME } else { RENEWAL_WAIT })
+            .await
+        {
+            Err(error) if is_overdue || matches!(error, Error::Stream(_)) => Err(error),
             // A partition that cannot be written can still be read.
             _ => Ok(()),
         }
@@ -258,7 +277,13 @@ impl StreamReader {
             self.gateway.check_lease().await?;
             self.gateway.stream_topic(Operation::Read, &self.address)?;
 
+            if self.open.upkeep_at.is_some_and(|at| at <= Instant::now()) {
+                Box::pin(self.gateway.keep_up(&self.address, &self.open, Action::Renew)).await?;
+                self.open.upkeep_after = Instant::now() + UPKEEP_PAUSE;
+            }
+
             let page = self.read_page().await?;
+            self.open.upkeep_at = self.live.as_ref().and_then(|_| self.upkeep_at());
             let is_over = self.live.is_none() || Instant::now() >= deadline || self.gateway.is_draining();
             if !page.messages.is_empty() || page.is_closed || is_over {
                 self.start = StreamStart::After(page.next);
@@ -270,7 +295,7 @@ impl StreamReader {
                 return Ok(page);
             }
             if page.is_up_to_date {
-                self.wait(deadline).await?;
+                self.wait(self.open.upkeep_at.map_or(deadline, |at| at.min(deadline))).await?;
             }
         }
     }
@@ -297,36 +322,32 @@ impl StreamReader {
 
         // Compaction has removed the stream's first record, and the tombstone after it.
         let next = open.position.ok_or(StreamError::NotFound)?;
-        let is_up_to_date = next == open.state.end && !open.is_woken;
+        if next != open.state.end && !open.is_woken {
+            return Err(Error::Internal("the stream lacks the last message that its state names".to_owned()));
+        }
+        let is_up_to_date = !open.is_woken;
         Ok(StreamPage { messages, next, is_up_to_date, is_closed: next == open.state.end && open.state.is_closed })
     }
 
-    /// Waits until the stream may have changed.
-    async fn wait(&mut self, deadline: Instant) -> Result<(), Error> {
-        let upkeep_at = self.upkeep_at().filter(|at| *at < deadline);
+    /// Waits until the stream may have changed, or until `until`.
+    async fn wait(&mut self, until: Instant) -> Result<(), Error> {
         let context = self.gateway.broker.fetch_context();
         let Some((_, changes)) = &mut self.open.watch else { return Ok(()) };
 
         let _waiting = FetchWait::begin();
         tokio::select! {
             biased;
-            () = context.draining.cancelled() => return Ok(()),
-            () = context.node_lease.until_expired_is(true) => return Err(Error::NodeLeaseExpired),
+            () = context.draining.cancelled() => Ok(()),
+            () = context.node_lease.until_expired_is(true) => Err(Error::NodeLeaseExpired),
             changed = changes.changed() => {
                 self.open.is_woken = true;
-                return changed.map_err(|_| Error::LeaderUnavailable);
+                changed.map_err(|_| Error::LeaderUnavailable)
             }
-            () = sleep_until(upkeep_at.unwrap_or(deadline)) => {}
+            () = sleep_until(until) => Ok(()),
         }
-
-        if upkeep_at.is_some() {
-            Box::pin(self.gateway.keep_up(&self.address, &self.open, Action::Renew)).await?;
-            self.open.upkeep_after = Instant::now() + UPKEEP_PAUSE;
-        }
-        Ok(())
     }
 
-    /// When a waiting reader has to renew the stream, or to learn that it has expired. The time is random, so that one
+    /// When a live reader has to renew the stream, or to learn that it has expired. The time is random, so that one
     /// reader's renewal usually reaches all others before they ask too.
     fn upkeep_at(&self) -> Option<Instant> {
         let OpenStream { state, topic, upkeep_after, .. } = &self.open;

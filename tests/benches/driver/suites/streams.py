@@ -28,6 +28,8 @@ READ_MESSAGES = 1_000
 READERS = 10_000
 LIVE_RATE = 1_000
 SILENCE_SECONDS = 30
+OPEN_FILES = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+SPARE_FILES = 2_000
 
 CREATE = "creating streams"
 MANY = f"appends over {MANY_STREAMS:,} streams"
@@ -37,10 +39,13 @@ LIVE = f"{READERS:,} live readers"
 
 
 def both_sides(run):
-    """The peer keeps a file open for each stream, and each reader has a socket."""
-    most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, OPEN_FILES))
     return [Tidegate(run.stack, run.program, settings={}), StreamServer(run.stack, PORT + 100)]
+
+
+def within_limit(side, streams, files_each=1):
+    """The peer keeps a file open for each stream, so the machine's limit may allow it fewer streams."""
+    return min(streams, (OPEN_FILES - SPARE_FILES) // files_each) if isinstance(side, StreamServer) else streams
 
 
 def send(run, side, form, count, streams=UNLIMITED):
@@ -50,7 +55,11 @@ def send(run, side, form, count, streams=UNLIMITED):
 
 
 def create(run):
-    contenders = {side.name: Writer(run, side, "s", "stream-creation").contender() for side in both_sides(run)}
+    contenders = {}
+    for side in both_sides(run):
+        most = within_limit(side, UNLIMITED) // (run.rounds + 1)
+        step = functools.partial(Writer(run, side, "s", "stream-creation").step, records=most)
+        contenders[side.name] = Contender(side.pids, step)
     return run.alternate(contenders, warm_up_seconds=0)
 
 
@@ -62,13 +71,13 @@ def footprint(side):
 
 def appends(streams, run):
     sides = both_sides(run)
-    streams = run.scaled(streams, least=16)
-    for side in sides:
-        send(run, side, "stream-creation", streams)
-        send(run, side, "stream-append", streams, streams)
-    contenders = {side.name: Writer(run, side, "s", "stream-append", streams).contender() for side in sides}
+    counts = {side: within_limit(side, run.scaled(streams, least=16)) for side in sides}
+    for side, count in counts.items():
+        send(run, side, "stream-creation", count)
+        send(run, side, "stream-append", count, count)
+    contenders = {side.name: Writer(run, side, "s", "stream-append", counts[side]).contender() for side in sides}
     results = run.alternate(contenders, warm_up_seconds=0)
-    return {side.name: [one | footprint(side) for one in results[side.name]] for side in sides}
+    return {side.name: [one | footprint(side) | {"streams": counts[side]} for one in results[side.name]] for side in sides}
 
 
 def read(run):
@@ -93,7 +102,7 @@ class Audience:
 
     def __init__(self, run, side):
         self.side = side
-        self.count = run.scaled(READERS)
+        self.count = within_limit(side, run.scaled(READERS), files_each=2)
         self.appends = min(self.count, run.scaled(2 * LIVE_RATE * ROUND_SECONDS))
         self.sockets = run.stack.enter_context(contextlib.ExitStack())
         self.readers = []
@@ -143,8 +152,8 @@ class Audience:
         self.readers.clear()
 
         p50, p99 = (latencies[int(len(latencies) * share)] * 1e3 for share in (0.5, 0.99))
-        count = len(latencies)
-        return {"records": count, "seconds": seconds, "rate": count / seconds, "p50": p50, "p99": p99, "mib": mib}
+        sizes = {"records": len(latencies), "seconds": seconds, "rate": len(latencies) / seconds, "readers": self.count}
+        return sizes | {"p50": p50, "p99": p99, "mib": mib}
 
 
 def live(run):
@@ -176,8 +185,10 @@ def describe(report, results):
         *["measurement", "Tidegate / durable-streams"],
     )
     if pair := pairs.get(MANY):
+        table.append([f"{MANY_STREAMS:,} streams: those that the limit of open files allows", figures("streams", *pair)])
         for text, field in [("resident memory, MiB", "mib"), ("files", "files"), ("open files", "open_files")]:
             table.append([f"{MANY_STREAMS:,} streams: {text}", figures(field, *pair)])
     if pair := pairs.get(LIVE):
+        table.append([f"{LIVE}: those that the limit of open files allows", figures("readers", *pair)])
         for text, field in [("p50, ms", "p50"), ("p99, ms", "p99"), ("resident memory, MiB", "mib")]:
             table.append([f"{LIVE}: {text}", figures(field, *pair)])
