@@ -196,7 +196,7 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     counter("tidegate_key_reads_total", &[], Unit::Count, "Reads of a key's records from this node's replicas."),
     counter("tidegate_key_conflicts_total", &[], Unit::Count, "Appends that were rejected because an `expected_key_end` did not match."),
     counter("tidegate_keys_expired_total", &[], Unit::Count, "Keys that this node deleted as a leader because of `key.idle.ms` or a stream's expiry."),
-    counter("tidegate_stream_events_total", &["event"], Unit::Count, "Streams that this node created, closed, renewed or deleted as a leader, by `event`."),
+    counter("tidegate_stream_events_total", &[Label { name: "event", values: &["create", "close", "renew", "delete"] }], Unit::Count, "Streams that this node created, closed, renewed or deleted as a leader."),
     gauge("tidegate_idempotency_memory_bytes", &[], Unit::Bytes, "Memory for producers and idempotency keys; `idempotency.memory.bytes` is the limit."),
     // Retention and compaction.
     counter("tidegate_retention_deleted_segments_total", &[], Unit::Count, "Segments deleted by retention since the node started."),

@@ -46,7 +46,8 @@ async function startNodes(name, count) {
 }
 
 async function call(url, method, path, body) {
-  const response = await fetch(`${url}/v1/${path}`, { method, body: JSON.stringify(body) });
+  const headers = { 'content-type': 'application/json' };
+  const response = await fetch(`${url}/v1/${path}`, { method, headers, body: JSON.stringify(body) });
   assert(response.ok, `${method} ${path}: ${await response.clone().text()}`);
   return response.json().catch(() => undefined);
 }

@@ -16,7 +16,7 @@ use crate::workloads::Workload;
 use crate::workloads::durable_streams::calls::{address, append, creation, read, stream_error, write};
 use crate::world::world;
 
-pub const ALL: &[Workload] = scenarios![a_stream_s_clients_see_no_failover, only_reads_keep_a_stream_alive];
+pub const ALL: &[Workload] = scenarios![a_stream_s_clients_see_no_failover, only_reads_keep_a_stream_alive,];
 
 const CONFIG: &[(&str, &str)] = &[("key.index", "streams"), ("min.insync.replicas", "1")];
 

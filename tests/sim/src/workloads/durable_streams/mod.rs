@@ -192,7 +192,10 @@ impl Stream {
             let texts = one_in(3).then(|| format!("before {text}")).into_iter().chain([text.clone()]).collect();
             match self.send(append(Some((id, epoch, seq)), false), texts).await {
                 Ok(reply) => self.acknowledge(text, reply),
-                Err(StreamError::Closed { .. }) => return drop(self.rejected.borrow_mut().insert(text)),
+                Err(StreamError::Closed { .. }) => {
+                    self.rejected.borrow_mut().insert(text);
+                    return;
+                }
                 Err(StreamError::Fenced { current: 1 }) if (id, epoch) == ("p", 0) => return,
                 Err(StreamError::NotFound) => return,
                 Err(error) => panic!("{:?}: {text} is rejected: {error}", self.address),
