@@ -63,6 +63,7 @@ pub(super) struct LogTask {
     jobs: VecDeque<LogJob>,
     leader: Leader,
     hand_over: HandOver,
+    assigned_at: Instant,
     memory: MemoryUsage,
     faults: DiskFaults,
     tasks: DirectoryTasks,
@@ -153,6 +154,7 @@ impl LogTask {
             jobs: VecDeque::new(),
             leader,
             hand_over: HandOver::default(),
+            assigned_at: Instant::now(),
             memory,
             tasks,
             flush_at: None,
@@ -312,6 +314,7 @@ impl LogTask {
             now: now.wall,
             clock: self.context.clock.as_ref(),
             instant,
+            assigned_at: self.assigned_at,
         };
 
         loop {
@@ -353,6 +356,7 @@ impl LogTask {
         };
         if let Some(assignment) = self.hand_over.take(&self.leader.offsets(), is_fenced, now) {
             self.leader.assign(&assignment);
+            self.assigned_at = now;
             self.update_offsets();
         }
     }

@@ -102,7 +102,7 @@ fn other_writers_are_refused() {
         assert_eq!(caller.call(method, target, &body).unwrap().status, 422, "{method} {target}");
     }
     let mut client = Client::connect(node.process.kafka_address()).unwrap();
-    assert_eq!(kafka::produce(&mut client, 0, kafka::batch_of(&[(Some("a/b"), 1)]).into_bytes()).error_code, 87);
+    assert_eq!(kafka::produce(&mut client, 0, kafka::batch_of(&[(Some("a/b"), 1)]).into_bytes()), Err(87));
 
     let (code, _, error) = run(&["key", "delete", "t", "a/b", "--server", &node.process.url()]).unwrap();
     assert_eq!(code, Some(0), "{error}");

@@ -18,7 +18,8 @@ use utoipa::openapi::path::Operation;
 use utoipa::openapi::schema::{AdditionalProperties, KnownFormat, SchemaFormat, Type};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{
-    Components, ContentBuilder, ObjectBuilder, OpenApi, PathItem, Ref, RefOr, Response, ResponseBuilder, Schema,
+    Components, ContentBuilder, ObjectBuilder, OpenApi, PathItem, Ref, RefOr, Required, Response, ResponseBuilder,
+    Schema,
 };
 
 /// The largest integer that every JSON reader can represent: 2⁵³ − 1.
@@ -90,6 +91,12 @@ pub(super) fn apply(document: &mut OpenApi) {
         declare_headers(operation);
         declare_access(operation);
         bound_headers(operation);
+        // utoipa can mark a body as optional only by making its schema nullable.
+        if operation.tags.iter().flatten().any(|tag| tag == "streams")
+            && let Some(body) = &mut operation.request_body
+        {
+            body.required = Some(Required::False);
+        }
     }
     let in_responses = references_of(document, "responses");
     for (name, schema) in document.components.iter_mut().flat_map(|components| &mut components.schemas) {

@@ -44,7 +44,7 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 #[utoipa::path(
     put, path = "/v1/stream/{name}", operation_id = "createStream", tag = "streams",
     params(NameParameter, CreateParameters),
-    request_body(content = Option<RawBytes>, content_type = "application/octet-stream", description = "The messages, in any content type"),
+    request_body(content = RawBytes, content_type = "application/octet-stream", description = "The messages, in any content type"),
     responses(CreateResponses)
 )]
 async fn create_stream(state: ApiState, request: Request) -> Result<Response, ApiError> {
@@ -58,7 +58,7 @@ async fn create_stream(state: ApiState, request: Request) -> Result<Response, Ap
 #[utoipa::path(
     post, path = "/v1/stream/{name}", operation_id = "appendToStream", tag = "streams",
     params(NameParameter, AppendParameters),
-    request_body(content = Option<RawBytes>, content_type = "application/octet-stream", description = "The messages, in any content type"),
+    request_body(content = RawBytes, content_type = "application/octet-stream", description = "The messages, in any content type"),
     responses(AppendResponses)
 )]
 async fn append_to_stream(state: ApiState, request: Request) -> Result<Response, ApiError> {
@@ -100,7 +100,7 @@ async fn delete_stream(state: ApiState, request: Request) -> Result<Response, Ap
 #[utoipa::path(
     put, path = "/v1/topics/{topic}/streams/{name}", operation_id = "createTopicStream", tag = "streams",
     params(TopicPath, NameParameter, CreateParameters),
-    request_body(content = Option<RawBytes>, content_type = "application/octet-stream", description = "The messages, in any content type"),
+    request_body(content = RawBytes, content_type = "application/octet-stream", description = "The messages, in any content type"),
     responses(CreateResponses)
 )]
 async fn create_topic_stream(state: ApiState, request: Request) -> Result<Response, ApiError> {
@@ -113,7 +113,7 @@ async fn create_topic_stream(state: ApiState, request: Request) -> Result<Respon
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/streams/{name}", operation_id = "appendToTopicStream", tag = "streams",
     params(TopicPath, NameParameter, AppendParameters),
-    request_body(content = Option<RawBytes>, content_type = "application/octet-stream", description = "The messages, in any content type"),
+    request_body(content = RawBytes, content_type = "application/octet-stream", description = "The messages, in any content type"),
     responses(AppendResponses)
 )]
 async fn append_to_topic_stream(state: ApiState, request: Request) -> Result<Response, ApiError> {

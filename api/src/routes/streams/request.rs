@@ -83,7 +83,9 @@ fn lifetime(headers: &HeaderMap) -> Result<Option<Lifetime>, ApiError> {
         (None, None) => Ok(None),
         (Some(seconds), None) => Ok(Some(Lifetime::TtlMs(seconds.cast_signed() * 1_000))),
         (None, Some(time)) => {
-            let time: jiff::Timestamp = time.parse().map_err(|_| wrong("must be a time in the format of RFC 3339"))?;
+            // The last day of the year 9999 often stands for "never", and is just beyond the library's range.
+            let time = if time.starts_with("9999-12-31T") { Ok(jiff::Timestamp::MAX) } else { time.parse() };
+            let time = time.map_err(|_| wrong("must be a time in the format of RFC 3339"))?;
             Ok(Some(Lifetime::At(Timestamp::from_millis(time.as_millisecond()))))
         }
         (Some(_), Some(_)) => Err(wrong("cannot be combined with Stream-TTL")),

@@ -19,6 +19,8 @@ pub struct Situation<'s> {
     pub now: TimeBounds,
     /// The topic's `key.idle.ms`.
     pub idle_ms: Option<i64>,
+    /// Whether the partition may just have been unavailable, so that readers' renewals are still on their way.
+    pub is_recovering: bool,
 }
 
 /// What the leader does with a request that is not rejected.
@@ -54,7 +56,11 @@ fn unchanged(stream: &StreamState, producer: Option<ProducerPosition>) -> Decisi
 pub fn decide(request: &StreamRequest, situation: Situation<'_>) -> Result<Decision, StreamError> {
     let Situation { now, idle_ms, .. } = situation;
     let Some(stream) = situation.stream else { return create(request, situation) };
-    if stream.is_overdue(now, idle_ms) {
+
+    // A request that has waited for a failover counts from its arrival.
+    let arrival = TimeBounds { earliest: now.earliest.min(request.timestamp), ..now };
+    let awaits_renewal = situation.is_recovering && stream.ttl_ms(idle_ms).is_some();
+    if stream.is_overdue(arrival, idle_ms) && !awaits_renewal {
         return Ok(Decision::Expire);
     }
 

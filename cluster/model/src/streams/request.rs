@@ -102,7 +102,8 @@ pub enum Action {
 pub struct StreamRequest {
     pub name: StreamName,
     pub action: Action,
-    /// The timestamp of the request's records. It is the same in each attempt, because the offsets depend on it.
+    /// When the request has arrived, which is the timestamp of its records. It is the same in each attempt, because the
+    /// offsets depend on it.
     pub timestamp: Timestamp,
     /// Between nodes, the messages follow the request's JSON.
     #[serde(skip)]

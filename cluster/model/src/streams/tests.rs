@@ -16,6 +16,9 @@ struct Log {
     producers: HashMap<Key, StreamState>,
     now_ms: i64,
     idle_ms: Option<i64>,
+    /// How long each request has waited.
+    delay_ms: i64,
+    is_recovering: bool,
 }
 
 impl Log {
@@ -23,13 +26,15 @@ impl Log {
         let now = Timestamp::from_millis(self.now_ms);
         let mut messages = Messages::default();
         values.iter().for_each(|value| messages.push(value.as_bytes()));
-        let request = StreamRequest { name: StreamName::new(b"s").unwrap(), action, timestamp: now, messages };
+        let timestamp = Timestamp::from_millis(self.now_ms - self.delay_ms);
+        let request = StreamRequest { name: StreamName::new(b"s").unwrap(), action, timestamp, messages };
         let situation = Situation {
             stream: self.stream.as_ref(),
             of_producer: request.producer_key().and_then(|key| self.producers.get(&key)),
             log_end: self.end,
             now: TimeBounds { earliest: now, latest: now },
             idle_ms: self.idle_ms,
+            is_recovering: self.is_recovering,
         };
 
         match decide(&request, situation)? {
@@ -156,6 +161,21 @@ fn reads_renew_a_ttl_but_not_a_date() {
     for lifetime in [ttl, date] {
         let result = Log { idle_ms: Some(999), ..Log::default() }.send(create("text/plain", lifetime), &[]);
         assert_eq!(result, Err(StreamError::LifetimeTooLong { limit_ms: 999 }));
+    }
+}
+
+/// An outage does not cost a stream that is in use, but does not extend a date.
+#[test]
+fn an_outage_delays_expiry() {
+    let ttl = Lifetime::TtlMs(1_000);
+    let date = Lifetime::At(Timestamp::from_millis(1_000));
+    for (lifetime, delay_ms, is_recovering, is_alive) in
+        [(ttl, 0, false, false), (ttl, 8_000, false, true), (ttl, 0, true, true), (date, 0, true, false)]
+    {
+        let mut log = Log::default();
+        log.send(create("text/plain", Some(lifetime)), &[]).unwrap();
+        log = Log { now_ms: 9_000, delay_ms, is_recovering, ..log };
+        assert_eq!(log.send(Action::Renew, &[]).is_ok(), is_alive, "{lifetime:?} {delay_ms} {is_recovering}");
     }
 }
 

@@ -4,6 +4,7 @@
 //! longer than a failover takes.
 
 pub(super) mod read;
+mod upkeep;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

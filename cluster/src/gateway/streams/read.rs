@@ -2,19 +2,18 @@
 //! from expiring.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tidegate_model::error::{Error, StreamError};
 use tidegate_model::log_state::PartitionRef;
 use tidegate_model::metadata::image::Topic;
 use tidegate_model::security::Operation;
-use tidegate_model::streams::{Action, Event, Messages, StreamRequest, StreamState, offset_after};
+use tidegate_model::streams::{Action, Event, Messages, StreamState, offset_after};
 use tidegate_storage::keys::KeyWindow;
-use tidegate_types::{Offset, Record, StoredBatch, StoredBatches, StreamOffset, Timestamp};
+use tidegate_types::{Offset, Record, StoredBatch, StoredBatches, StreamOffset};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
-use uuid::Uuid;
 
+use super::upkeep::Keeper;
 use super::{RETRY_TIME, StreamAddress};
 use crate::forward::{Log, Retry};
 use crate::gateway::Gateway;
@@ -29,12 +28,6 @@ use crate::subscription::fetch_wait::FetchWait;
 const PAGE_BYTES: usize = 1 << 20;
 /// What a waiting reader is charged, in bytes: its name, its state and its registration.
 const READER_BYTES: usize = 4 << 10;
-/// The least time between a reader's requests to the leader, whose clock may disagree that a renewal is due.
-const UPKEEP_PAUSE: Duration = Duration::from_millis(250);
-
-/// How long a read waits for the renewal of a stream that is not overdue. This is enough for most failovers.
-const RENEWAL_WAIT: Duration = Duration::from_secs(4);
-
 /// Where a reader starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StreamStart {
@@ -64,6 +57,7 @@ pub struct StreamReader {
     start: StreamStart,
     /// A live reader's share of the memory for subscriptions.
     live: Option<Permit>,
+    keeper: Option<Keeper>,
     open: OpenStream,
 }
 
@@ -82,9 +76,6 @@ struct OpenStream {
     unread: Offset,
     /// Whether the stream may have been written since `state`.
     is_woken: bool,
-    /// When a live reader next asks the leader to renew or expire the stream, and the earliest time for that.
-    upkeep_at: Option<Instant>,
-    upkeep_after: Instant,
 }
 
 impl Gateway {
@@ -110,7 +101,8 @@ impl Gateway {
         let live = is_live.then(|| self.limit(LimitKind::Subscriptions).admit(READER_BYTES)).transpose()?;
         let open = self.open_with_retries(&address, start, Action::Renew, is_live).await?;
         let start = open.position.map_or(start, StreamStart::After);
-        Ok(StreamReader { gateway: self.clone(), address, start, live, open })
+        let keeper = is_live.then(|| Keeper::start(self, &address, &open.topic, &open.state)).flatten();
+        Ok(StreamReader { gateway: self.clone(), address, start, live, keeper, open })
     }
 
     async fn open_with_retries(
@@ -129,11 +121,7 @@ impl Gateway {
             }
         };
 
-        let now = self.clock().bounds();
-        let idle_ms = open.topic.config.key_idle_ms;
-        if open.state.is_overdue(now, idle_ms) || (upkeep == Action::Renew && open.state.needs_renewal(now, idle_ms)) {
-            Box::pin(self.keep_up(address, &open, upkeep)).await?;
-        }
+        self.keep_up(address, &open.topic, &open.state, upkeep).await?;
         Ok(open)
     }
 
@@ -176,19 +164,7 @@ impl Gateway {
         };
 
         let unread = position.map_or(state.created, |position| position.next);
-        let upkeep_after = Instant::now();
-        Ok(OpenStream {
-            topic,
-            log,
-            watch,
-            state,
-            state_end,
-            position,
-            unread,
-            is_woken: false,
-            upkeep_at: None,
-            upkeep_after,
-        })
+        Ok(OpenStream { topic, log, watch, state, state_end, position, unread, is_woken: false })
     }
 
     /// Checks that the stream has the record after which `offset` was issued.
@@ -220,21 +196,6 @@ impl Gateway {
         let found = log.read_key(address.name.key(), selection, self.broker.leaders(), self.response_memory()).await;
         let found = found.map_err(|error| self.broker.fetch_context().explain(log, error))?;
         found.map(|(batches, _)| batches).ok_or(StreamError::OffsetGone.into())
-    }
-
-    /// Lets the leader renew the stream or end it. Only the leader's clock decides that.
-    async fn keep_up(&self, address: &StreamAddress, open: &OpenStream, action: Action) -> Result<(), Error> {
-        let name = address.name.clone();
-        let request = StreamRequest { name, action, timestamp: self.now(), messages: Messages::default() };
-        let is_overdue = open.state.is_overdue(self.clock().bounds(), open.topic.config.key_idle_ms);
-        match self
-            .submit_to_stream(&open.topic, request, None, if is_overdue { RETRY_TIME } else { RENEWAL_WAIT })
-            .await
-        {
-            Err(error) if is_overdue || matches!(error, Error::Stream(_)) => Err(error),
-            // A partition that cannot be written can still be read.
-            _ => Ok(()),
-        }
     }
 }
 
@@ -277,13 +238,8 @@ impl StreamReader {
             self.gateway.check_lease().await?;
             self.gateway.stream_topic(Operation::Read, &self.address)?;
 
-            if self.open.upkeep_at.is_some_and(|at| at <= Instant::now()) {
-                Box::pin(self.gateway.keep_up(&self.address, &self.open, Action::Renew)).await?;
-                self.open.upkeep_after = Instant::now() + UPKEEP_PAUSE;
-            }
-
             let page = self.read_page().await?;
-            self.open.upkeep_at = self.live.as_ref().and_then(|_| self.upkeep_at());
+            self.keeper.iter().for_each(|keeper| keeper.note(&self.open.state));
             let is_over = self.live.is_none() || Instant::now() >= deadline || self.gateway.is_draining();
             if !page.messages.is_empty() || page.is_closed || is_over {
                 self.start = StreamStart::After(page.next);
@@ -295,7 +251,7 @@ impl StreamReader {
                 return Ok(page);
             }
             if page.is_up_to_date {
-                self.wait(self.open.upkeep_at.map_or(deadline, |at| at.min(deadline))).await?;
+                self.wait(deadline).await?;
             }
         }
     }
@@ -345,26 +301,6 @@ impl StreamReader {
             }
             () = sleep_until(until) => Ok(()),
         }
-    }
-
-    /// When a live reader has to renew the stream, or to learn that it has expired. The time is random, so that one
-    /// reader's renewal usually reaches all others before they ask too.
-    fn upkeep_at(&self) -> Option<Instant> {
-        let OpenStream { state, topic, upkeep_after, .. } = &self.open;
-        let idle_ms = topic.config.key_idle_ms;
-        let deadline = state.deadline(idle_ms)?;
-        let now = self.gateway.clock().bounds();
-        let until = |at: Timestamp, now: Timestamp| at.millis().saturating_sub(now.millis());
-
-        let wait_ms = match state.renewal(idle_ms).zip(state.ttl_ms(idle_ms)) {
-            Some((renewal, ttl_ms)) => {
-                let share = i64::from(Uuid::new_v4().as_bytes()[0]) + 1;
-                until(renewal, now.latest).saturating_add(ttl_ms.saturating_mul(share) / 512)
-            }
-            None => until(deadline, now.earliest),
-        };
-        let at = Instant::now().checked_add(Duration::from_millis(wait_ms.try_into().unwrap_or(0)))?;
-        Some(at.max(*upkeep_after))
     }
 }
 

@@ -53,6 +53,8 @@ pub(super) struct LeaderContext<'a> {
     pub(super) clock: &'a dyn Clock,
     /// The current monotonic time, for deadlines.
     pub(super) instant: Instant,
+    /// When the replica was opened, or last got another role or other in-sync replicas.
+    pub(super) assigned_at: Instant,
 }
 
 /// Records that a repair has removed from this replica, although they may have counted towards an acknowledgement.

@@ -3,7 +3,7 @@
 //! A request's messages and the stream's new state are one batch, so the acknowledgement makes the same promise for
 //! both as for any other append. A response that writes nothing waits until the records that caused it are replicated.
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use tidegate_model::error::{Error, StreamError};
 use tidegate_model::streams::{self, Action, Decision, Situation, StreamReply, StreamRequest};
@@ -16,6 +16,9 @@ use crate::idempotence;
 use crate::partition::write_batch::WriteBatch;
 use crate::stored::append::{Append, Payload};
 use crate::stored::streams::StreamAppend;
+
+/// No TTL ends within this time after an election or a change of the in-sync replicas.
+const RENEWAL_GRACE: Duration = Duration::from_secs(2);
 
 /// The client's result, and the records that must be written for it.
 struct Planned {
@@ -62,7 +65,7 @@ impl Leader {
         state: &mut PlannedState<'_>,
         context: LeaderContext<'_>,
     ) -> Result<Planned, Error> {
-        let request: &Arc<StreamRequest> = &stream.attempt.request;
+        let request = &*stream.attempt.request;
         let name = request.name.key();
         let shortage = self.high_watermark.shortage();
         let states = self.key_states.as_deref_mut().expect("an append is decided only when its keys are known");
@@ -77,6 +80,7 @@ impl Leader {
                 log_end: write.end(),
                 now: context.clock.bounds(),
                 idle_ms: context.config.key_idle_ms,
+                is_recovering: context.instant < context.assigned_at + RENEWAL_GRACE,
             };
             let (reply, records) = match (streams::decide(request, situation), shortage) {
                 (Err(error), _) => return Ok(Planned { result: Err(error), records: None }),

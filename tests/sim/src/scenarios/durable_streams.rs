@@ -16,7 +16,11 @@ use crate::workloads::Workload;
 use crate::workloads::durable_streams::calls::{address, append, creation, read, stream_error, write};
 use crate::world::world;
 
-pub const ALL: &[Workload] = scenarios![a_stream_s_clients_see_no_failover, only_reads_keep_a_stream_alive,];
+pub const ALL: &[Workload] = scenarios![
+    a_stream_s_clients_see_no_failover,
+    only_reads_keep_a_stream_alive,
+    a_live_reader_keeps_its_stream_through_an_outage,
+];
 
 const CONFIG: &[(&str, &str)] = &[("key.index", "streams"), ("min.insync.replicas", "1")];
 
@@ -85,4 +89,29 @@ async fn only_reads_keep_a_stream_alive() {
 
     sleep(ttl * 3 / 2).await;
     assert_eq!(join_all(["polled", "followed"].map(describe)).await, [gone, gone]);
+}
+
+/// The failover takes longer than the TTL. The reader's client is too slow to ask for a page, and another client keeps
+/// asking for the stream, which would end an overdue one.
+async fn a_live_reader_keeps_its_stream_through_an_outage() {
+    let stream = || address(TOPIC, "s");
+    place(TOPIC, &[C, B], CONFIG).await;
+    retry_on(A, |gateway| write(gateway, stream(), creation(Some(Duration::from_secs(1))), Vec::new())).await.unwrap();
+    let open =
+        |gateway: &'static Gateway| async move { Ok(gateway.open_stream(stream(), StreamStart::End, true).await?) };
+    let reader = request_to(A, "stream read", open).await.unwrap();
+
+    let describe = |gateway: &'static Gateway| async move { Ok(gateway.describe_stream(&stream()).await?) };
+    let ask = async {
+        for _ in 0..300 {
+            retry_on(B, describe).await.unwrap();
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let pause = async {
+        sleep(Duration::from_secs(3)).await;
+        world().machine(C).process().unwrap().pid.pause(Duration::from_secs(5));
+    };
+    tokio::join!(ask, pause);
+    drop(reader);
 }

@@ -79,6 +79,7 @@ fn run(script: &str, conditions: &Conditions) -> (Option<ErrorCode>, usize) {
         now: Timestamp::from_millis(1),
         clock: &tidegate_types::time::ManualClock::default(),
         instant: Instant::now(),
+        assigned_at: Instant::now(),
     };
     let mut last = results.pop().unwrap();
     let mut before_sync = None;

@@ -50,7 +50,7 @@ impl Fixture {
         let bytes = match &payload {
             Payload::Records { set, .. } => set.bytes(),
             Payload::Batches(batches) => batches.iter().map(tidegate_types::RecordBatch::len).sum(),
-            Payload::Marker(_) => 0,
+            Payload::Marker(_) | Payload::Stream(_) => 0,
         };
         let (reply, result) = AppendReply::new(Acks::All, crate::Permits::default());
         self.leader.push(Append::new(payload, bytes, reply));
@@ -80,6 +80,7 @@ impl Fixture {
             now: NOW,
             clock: &tidegate_types::time::ManualClock::at(NOW),
             instant: self.instant,
+            assigned_at: self.instant,
         };
         self.leader.next_write(&self.log, context)
     }
