@@ -22,6 +22,8 @@ NOTICE = "Generated from openapi.json by sdk/generate.py. Do not edit it: run `m
 STREAMS = {"followTopic", "openSocket"}
 # The operations with these tags belong to other protocols, which have their own clients.
 OTHER_PROTOCOLS = {"kafka-rest", "streams"}
+# An exception, because administrators have no other way to delete a key of a topic with streams.
+DELETE_STREAM = "deleteTopicStream"
 # These operations are safe to retry, although they have no Idempotency-Key.
 REPEATABLE_POSTS = set("""
     abortTransaction checkAcl commitTransaction createToken discardDeadLetters drainNode exportAccounts fetchPartitions
@@ -58,7 +60,8 @@ class Operation:
 def read_operations():
     for path, methods in DOCUMENT["paths"].items():
         for method, given in methods.items():
-            if given["operationId"] in STREAMS or OTHER_PROTOCOLS & set(given["tags"]):
+            is_foreign = OTHER_PROTOCOLS & set(given["tags"]) and given["operationId"] != DELETE_STREAM
+            if given["operationId"] in STREAMS or is_foreign:
                 continue
 
             body_type, body = next(iter(given.get("requestBody", {}).get("content", {}).items()), (None, None))

@@ -32,6 +32,7 @@ export const {
   deleteQueue,
   deleteSession,
   deleteTopic,
+  deleteTopicStream,
   deleteUser,
   discardDeadLetters,
   drainNode,

@@ -52,6 +52,22 @@ test('keys are listed by prefix, followed live and deleted', { tag: '@quick' }, 
   await expect(page.getByRole('link', { name: 'Keys', exact: true })).toHaveCount(0);
 });
 
+test('a stream is followed live and deleted', async ({ page, request }) => {
+  const url = `${site.url}/v1/stream/ann/answer`;
+  const headers = { 'content-type': 'text/plain' };
+  await request.put(url, { headers, data: 'first' });
+  await page.goto(`${site.url}/console/topics/streams/keys`);
+  await page.getByRole('link', { name: 'ann/answer', exact: true }).click();
+  await request.post(url, { headers, data: 'second' });
+  await expect(rows(page, 'Records').first()).toHaveText(/second$/);
+
+  await button(page, 'Delete the key').click();
+  await field(page, /To confirm/).fill('ann/answer');
+  await submit(page).click();
+  await expect(rows(page, 'Records')).toHaveText([/Tombstone$/]);
+  expect((await request.head(url)).status()).toBe(404);
+});
+
 test('the views of keys fit and are accessible', async ({ browser }) => {
   await site.create('carts', 3, { 'key.index': 'lookup' });
   const event = (number: number) => ({ key: `cart/${number % 12}`, value: { item: `article-${number}`, count: 1 + (number % 3) } });

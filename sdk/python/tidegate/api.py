@@ -130,6 +130,7 @@ OPERATIONS = {
     "beginRestore": Operation('PUT', '/v1/topics/{topic}/restore', 'always', False, 'application/json'),
     "finishRestore": Operation('POST', '/v1/topics/{topic}/restore/finish', 'never', False, 'application/json'),
     "searchTopic": Operation('POST', '/v1/topics/{topic}/search', 'always', True, 'application/json'),
+    "deleteTopicStream": Operation('DELETE', '/v1/topics/{topic}/streams/{name}', 'always', False, None),
     "produceValues": Operation('POST', '/v1/topics/{topic}/values', 'key', True, 'application/x-ndjson'),
     "claimTransactionalId": Operation('POST', '/v1/transactional-ids/{transactional_id}', 'never', True, None),
     "listTransactions": Operation('GET', '/v1/transactions', 'always', True, None),
@@ -761,6 +762,11 @@ class Api:
     def search_topic(self, topic: str, body: types.SearchTopic) -> types.SearchPage:
         """Search a topic."""
         result: types.SearchPage = self._send(Call(OPERATIONS["searchTopic"], path={"topic": topic}, body=body))
+        return result
+
+    def delete_topic_stream(self, topic: str, name: str) -> None:
+        """Delete a stream in a topic."""
+        result: None = self._send(Call(OPERATIONS["deleteTopicStream"], path={"topic": topic, "name": name}))
         return result
 
     def produce_values(self, topic: str, body: bytes, *, key: str | None = None, timestamp: str | None = None, partition: int | None = None, keep_headers: str | None = None, acks: Literal["all", "leader", "none"] | None = None, timeout_ms: int | None = None, expected_offset: int | None = None, idempotency_key: str | None = None) -> types.StreamResponse:
@@ -1428,6 +1434,11 @@ class AsyncApi:
     async def search_topic(self, topic: str, body: types.SearchTopic) -> types.SearchPage:
         """Search a topic."""
         result: types.SearchPage = await self._send(Call(OPERATIONS["searchTopic"], path={"topic": topic}, body=body))
+        return result
+
+    async def delete_topic_stream(self, topic: str, name: str) -> None:
+        """Delete a stream in a topic."""
+        result: None = await self._send(Call(OPERATIONS["deleteTopicStream"], path={"topic": topic, "name": name}))
         return result
 
     async def produce_values(self, topic: str, body: bytes, *, key: str | None = None, timestamp: str | None = None, partition: int | None = None, keep_headers: str | None = None, acks: Literal["all", "leader", "none"] | None = None, timeout_ms: int | None = None, expected_offset: int | None = None, idempotency_key: str | None = None) -> types.StreamResponse:

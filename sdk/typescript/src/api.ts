@@ -251,6 +251,8 @@ export interface Api {
   finishRestore(request: { path: { 'topic': string }; body: types.FinishRestore | string } & CallOptions): Promise<undefined>;
   /** Search a topic. */
   searchTopic(request: { path: { 'topic': string }; body: types.SearchTopic | string } & CallOptions): Promise<types.SearchPage>;
+  /** Delete a stream in a topic. */
+  deleteTopicStream(request: { path: { 'topic': string; 'name': string } } & CallOptions): Promise<undefined>;
   /** Produce plain events. */
   produceValues(request: { path: { 'topic': string }; query?: { 'key'?: string; 'timestamp'?: string; 'partition'?: number; 'keep_headers'?: string; 'acks'?: "all" | "leader" | "none"; 'timeout_ms'?: number; 'expected_offset'?: number }; headers?: { 'Idempotency-Key'?: string }; body: Uint8Array | string } & CallOptions): Promise<types.StreamResponse>;
   /** Claim a transactional id. */
@@ -395,6 +397,7 @@ export const OPERATIONS: Record<keyof Api, Operation> = {
   beginRestore: ["PUT", "/v1/topics/{topic}/restore", "always", false],
   finishRestore: ["POST", "/v1/topics/{topic}/restore/finish", "never", false],
   searchTopic: ["POST", "/v1/topics/{topic}/search", "always", true],
+  deleteTopicStream: ["DELETE", "/v1/topics/{topic}/streams/{name}", "always", false],
   produceValues: ["POST", "/v1/topics/{topic}/values", "key", true, "application/x-ndjson"],
   claimTransactionalId: ["POST", "/v1/transactional-ids/{transactional_id}", "never", true],
   listTransactions: ["GET", "/v1/transactions", "always", true],

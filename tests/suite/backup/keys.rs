@@ -64,8 +64,8 @@ async fn restored_keys_equal_the_originals() {
     assert_eq!(restored.describe_topic("history").await.unwrap().config["key.idle.ms"].value, "3600000");
 }
 
-/// A restored stream keeps its offsets and its producers. An offset that is newer than the backup is refused, even after
-/// another message has taken its place.
+/// A restored stream keeps its offsets and its producers. An offset that is newer than the backup is refused, even
+/// after another message has taken its place.
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_streams_keep_their_offsets() {
     use crate::streams::{must, produce, read};

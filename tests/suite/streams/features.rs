@@ -29,7 +29,7 @@ fn streams_and_producers_survive_a_kill() {
     }
 
     node.process.restart(node.data.path()).unwrap();
-    let caller = &node.caller;
+    let caller = &Caller::anonymous(node.process.address());
     assert_eq!([1, 3, 2].map(|seq| produce(caller, "s", "p", seq, "!").status), [204, 409, 200]);
     assert_eq!(read(caller, &format!("s?offset={start}")), "ppq!");
     assert_eq!(send(caller, "POST", "closed", &[], "more").code(), "stream-closed");

@@ -93,7 +93,7 @@ pub(super) fn apply(document: &mut OpenApi) {
         bound_headers(operation);
         // utoipa can mark a body as optional only by making its schema nullable.
         if operation.tags.iter().flatten().any(|tag| tag == "streams")
-            && let Some(body) = &mut operation.request_body
+            && let Some(RefOr::T(body)) = &mut operation.request_body
         {
             body.required = Some(Required::False);
         }

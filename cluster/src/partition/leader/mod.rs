@@ -270,19 +270,28 @@ impl Leader {
         state: &mut PlannedState<'_>,
         context: LeaderContext<'_>,
     ) {
-        if let Some(Payload::Stream(stream)) = append.payload.take_if(|payload| matches!(payload, Payload::Stream(_))) {
-            return self.decide_stream(append, *stream, write, state, context);
+        match append.payload.take_if(|payload| matches!(payload, Payload::Stream(_) | Payload::Marker(_))) {
+            Some(Payload::Stream(stream)) => self.decide_stream(append, *stream, write, state, context),
+            Some(Payload::Marker(marker)) => {
+                self.key_states = None;
+                match self.write_marker(marker, write, state, context) {
+                    // An empty log has no offset that the high watermark could pass.
+                    Ok(receipt) if write.end() == Offset::ZERO => append.reply.send(Ok(receipt)),
+                    Ok(receipt) => self.acknowledge(append.reply, receipt, write),
+                    Err(error) => append.reply.send(Err(error)),
+                }
+            }
+            _ => self.decide_records(append, write, state, context),
         }
-        if let Some(Payload::Marker(marker)) = append.payload {
-            self.key_states = None;
-            return match self.write_marker(marker, write, state, context) {
-                // An empty log has no offset that the high watermark could pass.
-                Ok(receipt) if write.end() == Offset::ZERO => append.reply.send(Ok(receipt)),
-                Ok(receipt) => self.acknowledge(append.reply, receipt, write),
-                Err(error) => append.reply.send(Err(error)),
-            };
-        }
+    }
 
+    fn decide_records(
+        &mut self,
+        append: Append,
+        write: &mut WriteBatch,
+        state: &mut PlannedState<'_>,
+        context: LeaderContext<'_>,
+    ) {
         let required_offset = append.payload.as_ref().and_then(Payload::required_offset);
         if let Some(expected) = required_offset.filter(|expected| *expected != write.end()) {
             return self.reject(append.reply, Error::OffsetMismatch { expected, end: write.end() }, write.end());

@@ -67,7 +67,7 @@ async fn use_streams(prefix: &str) {
 /// A node that doubts its clock may keep streams for longer, so a run with a clock jump need not expire them.
 async fn until_expired() {
     let list = |gateway: &'static Gateway| async move {
-        Ok(gateway.list_keys(&*gateway.topic(TOPIC)?, EXPIRING.as_bytes(), None, 1_000).await?)
+        Ok(gateway.list_keys(&*gateway.topic(TOPIC)?, EXPIRING.as_bytes(), None, 4).await?)
     };
     let deadline = os::now() + TTL + EXPIRY_DELAY_MAX;
     while !world().plan.has(FaultKind::ClockJump)
@@ -184,7 +184,7 @@ impl Stream {
         self.acknowledged.borrow_mut().insert(text, reply.end.filter(|_| reply.is_written));
     }
 
-    /// Writes `ID EPOCH SEQ` until the producer is fenced or the stream is closed. Some requests have a further message.
+    /// Writes `ID EPOCH SEQ` until the producer is fenced or the stream is closed. Some requests have two messages.
     async fn produce(&self, id: &str, epoch: u64) {
         let pause_max_ms = pick(&[50, 1_000]);
         for seq in 0.. {
