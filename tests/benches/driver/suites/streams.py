@@ -38,9 +38,9 @@ READ = f"reading a stream of {READ_MESSAGES:,} appends"
 LIVE = f"{READERS:,} live readers"
 
 
-def both_sides(run):
+def both_sides(run, settings=()):
     resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, OPEN_FILES))
-    return [Tidegate(run.stack, run.program, settings={}), StreamServer(run.stack, PORT + 100)]
+    return [Tidegate(run.stack, run.program, settings=dict(settings)), StreamServer(run.stack, PORT + 100)]
 
 
 def within_limit(side, streams, files_each=1):
@@ -77,7 +77,9 @@ def appends(streams, run):
         send(run, side, "stream-append", count, count)
     contenders = {side.name: Writer(run, side, "s", "stream-append", counts[side]).contender() for side in sides}
     results = run.alternate(contenders, warm_up_seconds=0)
-    return {side.name: [one | footprint(side) | {"streams": counts[side]} for one in results[side.name]] for side in sides}
+    return {
+        side.name: [one | footprint(side) | {"streams": counts[side]} for one in results[side.name]] for side in sides
+    }
 
 
 def read(run):
@@ -87,7 +89,9 @@ def read(run):
         send(run, side, "stream-creation", READ_STREAMS)
         send(run, side, "stream-append", READ_STREAMS * messages, READ_STREAMS)
         reader = Writer(run, side, "s", "stream-read", READ_STREAMS)
-        contenders[side.name] = Contender(side.pids, functools.partial(reader.step, batch_records=messages, connections=4))
+        contenders[side.name] = Contender(
+            side.pids, functools.partial(reader.step, batch_records=messages, connections=4)
+        )
     return run.alternate(contenders, warm_up_seconds=0)
 
 
@@ -110,7 +114,9 @@ class Audience:
 
     def connect(self):
         for number in range(self.count):
-            reader = self.sockets.enter_context(socket.create_connection(("127.0.0.1", self.side.port), SILENCE_SECONDS))
+            reader = self.sockets.enter_context(
+                socket.create_connection(("127.0.0.1", self.side.port), SILENCE_SECONDS)
+            )
             reader.sendall(request("GET", number, "?offset=now&live=sse"))
             received = b""
             while b"upToDate" not in received:
@@ -157,7 +163,8 @@ class Audience:
 
 
 def live(run):
-    audiences = {side.name: Audience(run, side) for side in both_sides(run)}
+    # By default, a node reserves half of its open files for partitions.
+    audiences = {side.name: Audience(run, side) for side in both_sides(run, {"TIDEGATE_LIMIT_PARTITIONS": "1000"})}
     contenders = {name: Contender(one.side.pids, one.step, prepare=one.connect) for name, one in audiences.items()}
     return run.alternate(contenders, warm_up_seconds=0)
 
@@ -185,7 +192,9 @@ def describe(report, results):
         *["measurement", "Tidegate / durable-streams"],
     )
     if pair := pairs.get(MANY):
-        table.append([f"{MANY_STREAMS:,} streams: those that the limit of open files allows", figures("streams", *pair)])
+        table.append(
+            [f"{MANY_STREAMS:,} streams: those that the limit of open files allows", figures("streams", *pair)]
+        )
         for text, field in [("resident memory, MiB", "mib"), ("files", "files"), ("open files", "open_files")]:
             table.append([f"{MANY_STREAMS:,} streams: {text}", figures(field, *pair)])
     if pair := pairs.get(LIVE):

@@ -126,7 +126,9 @@ impl Stream {
         };
         let writers =
             async { tokio::join!(close, self.produce("p", 0), take_over, self.produce("q", 0), self.append()) };
-        let (_, followed) = tokio::join!(writers, join_all([self.follow(None), self.follow(None)]));
+        // Without a live reader, only the appends renew the stream.
+        let readers = (0..pick(&[0, 2, 2])).map(|_| self.follow(None));
+        let (_, followed) = tokio::join!(writers, join_all(readers));
 
         let whole = self.follow(None).await?;
         self.check(&whole);
