@@ -79,6 +79,10 @@ fn each_way_of_reading_has_only_own_records() {
         assert_eq!(ann.call("GET", &format!("{TOPIC}/keys{target}"), &NULL).unwrap().code(), "forbidden");
         tried.push(operation);
     }
+    for (operation, target) in [("readStream", "/v1/stream/ann"), ("readTopicStream", "/v1/topics/t/streams/ann")] {
+        assert_eq!(ann.call("GET", target, &NULL).unwrap().code(), "forbidden");
+        tried.push(operation);
+    }
     let readers = operations_with("Access: `read topic`");
     assert!(readers.len() > 7 && readers.iter().all(|it| tried.contains(&it.as_str())), "{readers:?}");
 
