@@ -55,7 +55,8 @@ pub(super) struct CreateParameters {
     #[param(rename = "Stream-TTL", required = false, nullable = false, maximum = 9_007_199_254_740_991_i64)]
     ttl: Option<u64>,
     /// The stream expires at this time (RFC 3339). Cannot be combined with `Stream-TTL`.
-    #[param(rename = "Stream-Expires-At", required = false, nullable = false, format = DateTime)]
+    // openapi-python-client 0.29.1 omits an operation that has a header of the format `date-time`.
+    #[param(rename = "Stream-Expires-At", required = false, nullable = false)]
     expires_at: Option<String>,
     /// With `true`, the body is the stream's whole content. Other values are ignored.
     #[param(rename = "Stream-Closed", required = false, nullable = false)]
