@@ -83,7 +83,7 @@ pub enum Action {
         lifetime: Option<Lifetime>,
         closes: bool,
     },
-    /// Appends the request's messages, closes the stream, or does both. `content_type` is that of the messages.
+    /// Appends the request's messages, closes the stream, or does both. `content_type` is the messages' type.
     Append {
         content_type: Option<ContentType>,
         seq: Option<String>,

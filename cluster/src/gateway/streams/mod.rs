@@ -156,7 +156,7 @@ impl Gateway {
         }
     }
 
-    /// Makes one attempt, and sets `epoch` to that of the leader which is asked.
+    /// Makes one attempt, and sets `epoch` to the contacted leader's epoch.
     async fn attempt_stream(
         &self,
         of: &PartitionRef,

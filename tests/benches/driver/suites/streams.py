@@ -178,7 +178,7 @@ def describe(report, results):
     pairs = {name: list(sides.values()) for name, sides in results.items()}
     table = report.table(
         f"""Writes use {CONNECTIONS} connections, and reads 4. The streams that are read were written in turn. Each cell
-        has Tidegate's figure first, and a ratio divides it by that of durable-streams {StreamServer.VERSION}.""",
+        has Tidegate's figure first, and a ratio divides it by the figure of durable-streams {StreamServer.VERSION}.""",
         *["workload", "per second", "ratio", "server CPU, µs each", "CPU ratio", "client CPU, cores"],
     )
     for name in filter(pairs.get, [CREATE, MANY, FEW, READ]):

@@ -25,7 +25,7 @@ impl<'i> LastRecords<'i> {
         Self { index, mode, read_bytes: 0, batch: None }
     }
 
-    /// Reads the state of a key that ends at `key_end`, which must not be below that of an earlier call. Returns `None`
+    /// Reads the state of a key that ends at `key_end`. Calls must be in ascending order of `key_end`. Returns `None`
     /// if that needs a disk thread.
     pub(super) fn state(&mut self, key: &Key, key_end: Offset) -> Option<Result<Option<StreamState>, Error>> {
         if key_end == Offset::ZERO {
